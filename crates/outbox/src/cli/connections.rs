@@ -103,6 +103,8 @@ async fn refuse(mut stream: TcpStream, count_max: usize) -> io::Result<u64> {
     );
     let head =
         "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\nretry-after: 1\r\ncontent-type: text/plain";
+    // A client may take a response before its request for a broken connection.
+    let _may_send_nothing = timeout(REFUSAL_TIMEOUT / 2, stream.readable()).await;
     stream.write_all(format!("{head}\r\ncontent-length: {}\r\n\r\n{text}", text.len()).as_bytes()).await?;
     stream.shutdown().await?;
     // Closing with an unread request would reset the connection, and the client might lose the response.

@@ -39,6 +39,23 @@ async fn drain(directory: &Path) -> Vec<u64> {
 }
 
 #[tokio::test]
+async fn the_events_of_a_lost_subscription_are_listed() {
+    let root = tempdir().unwrap();
+    let [live, old, new] = ["live", "old", "new"].map(|name| root.path().join(name));
+    let outbox = Outbox::open(&live).await.unwrap();
+    let mut fast = outbox.topic("orders").subscribe("fast").await.unwrap();
+    outbox.topic("orders").subscribe("slowest").await.unwrap();
+    outbox.publish_batch([("orders", "1"), ("orders", "2")], None).await.unwrap();
+    let last = expect(&mut fast, 1..=2).await;
+    fast.ack(&last).await.unwrap();
+    outbox.publish_batch([("other", "3")], None).await.unwrap();
+    copy(&live, &old);
+    flip_bit(&old, b"slowest");
+    let restored = Outbox::restore(&old, &new, small()).await.unwrap();
+    assert!(restored.to_string().contains("topic orders: events 1 to 2 are dropped"), "{restored}");
+}
+
+#[tokio::test]
 async fn a_corrupt_event_after_the_snapshot_stops_the_outbox_and_is_the_only_loss_of_a_restore() {
     let root = tempdir().unwrap();
     let [old, new] = ["old", "new"].map(|name| root.path().join(name));

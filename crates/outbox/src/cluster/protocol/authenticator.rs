@@ -117,7 +117,10 @@ impl Authenticator {
         }
         let objection = Rejection::Objection(peer.id);
         if view.yields_to(peer, address) {
-            let cause = format!("node {} knows this id with another directory; {REPLACE}", peer.id);
+            let cause = format!(
+                "node {} knows this id with another directory; if it is of an old cluster, stop it, and otherwise {REPLACE}",
+                peer.id
+            );
             let _may_be_stopped = self.stop.try_send(Error::Stopped { cause });
         } else if self.identity.note_objection(peer.id) {
             tracing::warn!("{objection}");

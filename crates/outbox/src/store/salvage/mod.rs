@@ -1,5 +1,6 @@
 //! Reads the state of a corrupt directory for a restore. A server never does that, because it would hide the loss.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -69,9 +70,24 @@ impl Salvage {
         let mut digests =
             Digests::decode(&self.metadata).map_err(|error| Error::corrupt(directory, error))?;
         let indexed = (self.backlog.next_index().get()..).map(Index::new).zip(&self.tail);
-        let replayed = self.backlog.salvage(self.tail.iter().map(|(record, _)| &record[..]));
-        replayed
-            .map_err(|error| Error::corrupt(directory, format_args!("the log does not replay: {error}")))?;
+        let first_hole = self.tail.iter().position(|(record, _)| record.is_empty());
+        let (intact, rest) = self.tail.split_at(first_hole.unwrap_or(self.tail.len()));
+        let mut replay = |records: &[Salvaged]| {
+            let replayed = self.backlog.salvage(records.iter().map(|(record, _)| &record[..]));
+            replayed.map_err(|error| {
+                Error::corrupt(directory, format_args!("the log does not replay: {error}"))
+            })?;
+            let floors =
+                self.backlog.topics().map(|(topic, floor, _)| (topic.to_owned(), floor.acknowledged));
+            Ok::<BTreeMap<_, _>, Error>(floors.collect())
+        };
+        let floors_before = replay(intact)?;
+        for (topic, last) in replay(rest)? {
+            let first = floors_before.get(&topic).map_or(1, |floor| floor + 1);
+            self.losses.extend((first <= last).then(|| {
+                format!("topic {topic}: events {first} to {last} are dropped as acknowledged; a lost subscription misses them")
+            }));
+        }
         indexed.for_each(|(index, (record, aux))| digests.note(index, record, *aux));
         digests.retain_producers_of(&self.backlog);
         self.metadata = digests.encode();
@@ -134,4 +150,5 @@ fn read_snapshot(
 }
 
 const UNKNOWN_LOSS: &str = "a lost record may also be a topic's newest event, a subscription, an acknowledgement or a \
-                            removal: check the subscribers, and let producers repeat their calls";
+                            removal: check the subscribers, and let producers repeat their calls. A batch may be \
+                            incomplete: its repeat then either adds nothing, or duplicates its other events";
