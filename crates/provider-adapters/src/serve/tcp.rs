@@ -16,7 +16,9 @@ pub(super) fn limit_silence(stream: &impl TcpStream, timeout: Duration) {
 
 /// Whether the client has sent bytes after the last request, such as pipelined requests. Discards the first of them.
 pub(super) fn has_unread_bytes(stream: &impl TcpStream) -> bool {
-    let received = stream.poll_recv(&mut Context::from_waker(Waker::noop()), &mut Vec::with_capacity(1));
+    // For a shorter buffer, uring-rt does not ask the kernel at once.
+    let mut buf = Vec::with_capacity(DISCARD_BYTES);
+    let received = stream.poll_recv(&mut Context::from_waker(Waker::noop()), &mut buf);
     matches!(received, Some(Poll::Ready(Ok(1..))))
 }
 

@@ -167,12 +167,11 @@ fn silent_clients_do_not_block_the_shutdown() {
 
 #[test]
 fn a_reply_reaches_a_client_that_has_pipelined_further_requests() {
-    const LENGTH: usize = 1 << 20;
-    check(&Router::new().route("/", get(async || vec![7_u8; LENGTH])), None, |server| {
+    check(&Router::new().route("/", get(async || "whole")), None, |server| {
         let mut stream = connect(server.address);
         let requests = "GET / HTTP/1.1\r\nConnection: close\r\n\r\n".repeat(800);
         stream.write_all(requests.as_bytes()).unwrap();
-        assert!(stream.read_to_end(&mut Vec::new()).unwrap() > LENGTH);
+        assert!(io::read_to_string(stream).unwrap().ends_with("whole"));
     });
 }
 
