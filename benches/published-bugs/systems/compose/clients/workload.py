@@ -1,0 +1,58 @@
+"""Adds ten numbers a second to a set while faults act. Then checks that it has each confirmed one.
+
+The workload knows nothing of the bugs. An adapter is a class with `add` and `read`, whose constructor connects to a host.
+"""
+
+import itertools
+import os
+import sys
+import time
+
+TIMEOUT_SECONDS = 1
+
+
+class Refusal(Exception):
+    """The server has answered with an error."""
+
+
+class Session:
+    """Connects to the next host after each error."""
+
+    def __init__(self, adapter):
+        self.adapter = adapter
+        self.hosts = itertools.cycle(sys.argv[1:])
+        self.connection = None
+
+    def attempt(self, call):
+        """Returns the result of `call`, or None after an error."""
+        try:
+            self.connection = self.connection or self.adapter(next(self.hosts))
+            return call(self.connection)
+        except (OSError, ValueError, Refusal):
+            self.connection = None
+            return None
+
+    def insist(self, call, seconds=30):
+        end = time.monotonic() + seconds
+        while (result := self.attempt(call)) is None:
+            if time.monotonic() > end:
+                sys.exit("the system is unavailable without faults")
+            time.sleep(0.25)
+        return result
+
+
+def run(adapter, settles=False):
+    """A system that `settles` gets more time before the last read."""
+    session = Session(adapter)
+    seconds = int(os.environ["SAMESTEP_FAULT_SECONDS"])
+    end = time.monotonic() + seconds
+    confirmed = set()
+    for number in itertools.takewhile(lambda _: time.monotonic() < end, itertools.count()):
+        if session.attempt(lambda connection: connection.add(number)):
+            confirmed.add(number)
+        time.sleep(0.1)
+    if settles:
+        time.sleep(seconds / 5)
+        session.connection = None
+    if lost := confirmed - session.insist(lambda connection: connection.read(), max(seconds, 30)):
+        sys.exit(f"{len(lost)} confirmed writes are lost")

@@ -1,0 +1,25 @@
+# nats-server#7564: a power cut of all servers loses confirmed messages. CONFIG=nats-sync-always.conf prevents that.
+x-server: &server
+  command: >-
+    sh -c 'exec ${SERVERS:?}/${RELEASE:-nats-2.12.1}/bin/nats-server --config /etc/nats.conf --name $$HOSTNAME
+    --cluster_name set --cluster nats://0.0.0.0:6222 --routes nats://nats1:6222,nats://nats2:6222,nats://nats3:6222'
+  volumes: [/data, "../files/${CONFIG:-nats.conf}:/etc/nats.conf:ro"]
+  restart: always
+x-client: &client
+  command: /usr/bin/python3 -B /app/nats.py nats1 nats2 nats3
+  volumes: [./clients:/app:ro]
+
+services:
+  nats1: *server
+  nats2: *server
+  nats3: *server
+  create:
+    <<: *client
+    environment: [CREATES=1]
+  client:
+    <<: *client
+    depends_on: {create: {condition: service_completed_successfully}}
+
+x-samestep:
+  clients: [client]
+  share: ["${SERVERS}"]
