@@ -5,6 +5,8 @@ use std::any::Any;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+pub use crate::platform::snapshots;
+
 /// The settings that [`Program`](crate::Program) has no method for. Paths of the node are absolute and have no links.
 #[derive(Clone, Debug, Default)]
 pub struct Service {

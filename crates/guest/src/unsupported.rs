@@ -43,3 +43,31 @@ pub(crate) async fn execute<P: Providers>(
 pub(crate) fn exit_status(_status: i32) -> ExitStatus {
     unreachable!("no command runs on this system")
 }
+
+/// No node runs here, so there is nothing to copy.
+#[expect(missing_docs, clippy::missing_errors_doc, reason = "see the module for Linux")]
+pub mod snapshots {
+    pub fn fork_worker() -> Result<Option<i32>, String> {
+        super::check_support().map(|()| None).map_err(|error| error.to_string())
+    }
+
+    pub const fn join_worker(_id: i32) {}
+
+    pub fn save() -> Result<(), String> {
+        unreachable!("{NO_WORKER}")
+    }
+
+    pub fn restore() -> bool {
+        unreachable!("{NO_WORKER}")
+    }
+
+    pub fn branch() -> Result<bool, String> {
+        unreachable!("{NO_WORKER}")
+    }
+
+    pub fn exit(_code: u8) -> ! {
+        unreachable!("{NO_WORKER}")
+    }
+
+    const NO_WORKER: &str = "no worker runs on this system";
+}

@@ -106,6 +106,8 @@ pub enum SitePlan {
     Survey,
     /// The sites that can have faults.
     Chosen(Vec<u32>),
+    /// The run has a shared start, and no plan yet. Ask again when sites are active.
+    Undecided,
 }
 
 /// A thread that is about to run a chosen site.

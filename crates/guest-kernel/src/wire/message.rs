@@ -310,6 +310,17 @@ pub enum Reply {
     Sites(Vec<Access>),
     /// The reply to [`Step::Hit`].
     Fault(Option<SiteFault>),
+    /// A request before any reply. The process answers it with a `Result<(), String>`, and waits again.
+    Snapshot(SnapshotRequest),
+}
+
+/// A request about all processes of a kernel.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum SnapshotRequest {
+    /// Adds a snapshot.
+    Save,
+    /// Returns to a snapshot, counted from 0, and drops the later ones. The processes move to `processor`.
+    Restore { index: usize, processor: Option<usize> },
 }
 
 /// The events that a process waited for.

@@ -19,7 +19,7 @@ pub use decision::Decision;
 pub use identity::Identity;
 pub use message::{
     Answer, BlockedThread, Clocks, Code, Event, ExitReason, MappedCode, NodeConfig, ProgramId, Reply, Report,
-    Sites, Stack, StackCopy, Start, Step, Stream, Turn,
+    Sites, SnapshotRequest, Stack, StackCopy, Start, Step, Stream, Turn,
 };
 pub use network::{Ends, Handle, Operation, Outcome};
 pub use personality::Personality;

@@ -69,11 +69,30 @@ impl Drop for SharedProcessor {
     }
 }
 
+/// Lets Linux move this thread while its programs rest. Two workers would otherwise keep sharing one processor.
+pub(super) fn unpin() {
+    SHARING.with_borrow(|sharing| sharing.as_ref().map(|it| sched_setaffinity(None, &it.before)));
+}
+
+/// Pins this thread to its current processor after [`unpin`]. Returns that processor, to which the programs must follow.
+pub(super) fn pin_again() -> Option<usize> {
+    SHARING.with_borrow_mut(|sharing| {
+        let (sharing, current) = (sharing.as_mut()?, sched_getcpu());
+        sharing.processor = only(current);
+        sched_setaffinity(None, &sharing.processor).ok().map(|()| current)
+    })
+}
+
+fn only(processor: usize) -> CpuSet {
+    let mut set = CpuSet::new();
+    set.set(processor);
+    set
+}
+
 impl Sharing {
     fn begin() -> Option<Self> {
         let before = sched_getaffinity(None).ok()?;
-        let mut processor = CpuSet::new();
-        processor.set(sched_getcpu());
+        let processor = only(sched_getcpu());
         sched_setaffinity(None, &processor).ok()?;
         Some(Self { programs: 1, processor, before })
     }

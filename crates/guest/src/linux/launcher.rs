@@ -1,12 +1,14 @@
 //! Processes for programs, from the test process's side.
 
+use std::cell::{Cell, RefCell};
 use std::io::{self, IoSlice, Read, Write};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus, Stdio};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::rc::{Rc, Weak};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
@@ -20,7 +22,7 @@ use crate::linux::patch::Table;
 use crate::linux::sys::{
     CANNOT_MAP_CODE, REQUEST_BYTES, Request, SERVER_ARGUMENT, SERVER_VARIABLE, SUPPORTED, layout,
 };
-use crate::linux::wire::{Reply, Start, Turn};
+use crate::linux::wire::{Reply, SnapshotRequest, Start, Turn};
 
 /// Checks whether this machine can run programs on simulated nodes. To skip a test on machines that cannot, call this
 /// function first, and return early if it fails.
@@ -29,73 +31,151 @@ use crate::linux::wire::{Reply, Start, Turn};
 ///
 /// [`Unsupported`] with the reason in one line.
 pub fn check_support() -> Result<(), Unsupported> {
-    server().map(|_| ())
+    with_server(|_| ())
 }
 
 /// A process that runs a program. Dropping it kills the process, and returns when it is gone.
 #[derive(Debug)]
-pub(crate) struct Process {
-    link: Link,
-    id: i32,
+pub(crate) struct Process(Rc<Handle>);
+
+#[derive(Debug)]
+struct Handle {
+    link: RefCell<Link>,
+    /// 0 once it is killed.
+    id: Cell<i32>,
+    /// Number of its snapshots.
+    snapshots: Cell<usize>,
+    /// `false` in a branch, if the process belongs to the snapshot. The next restore then needs it.
+    is_own: Cell<bool>,
     processor: SharedProcessor,
 }
+
+thread_local! {
+    static PROCESSES: RefCell<Vec<Weak<Handle>>> = const { RefCell::new(Vec::new()) };
+}
+
+/// `None` until its first use.
+static SERVER: Mutex<Option<Result<UnixStream, Unsupported>>> = Mutex::new(None);
 
 impl Process {
     pub(crate) fn start(start: &Start, table: Option<&Table>) -> io::Result<Self> {
         let (link, theirs) = Link::pair()?;
-        let server =
-            server().map_err(|unsupported| io::Error::new(io::ErrorKind::Unsupported, unsupported))?;
         let descriptors: Vec<_> =
             theirs.iter().map(AsFd::as_fd).chain(table.map(|it| it.file.as_fd())).collect();
-        let id = request(server, Request::Start, &descriptors)?;
+        let id = request(Request::Start, &descriptors)?;
         if id <= 0 {
             return Err(io::Error::from_raw_os_error(-id));
         }
         drop(theirs);
-        let mut process = Self { link, id, processor: SharedProcessor::new() };
-        process.processor.take(id);
-        process.link.send(start)?;
-        Ok(process)
+        let handle = Rc::new(Handle {
+            link: link.into(),
+            id: id.into(),
+            snapshots: Cell::new(0),
+            is_own: Cell::new(true),
+            processor: SharedProcessor::new(),
+        });
+        PROCESSES.with_borrow_mut(|all| {
+            all.retain(|other| other.strong_count() > 0);
+            all.push(Rc::downgrade(&handle));
+        });
+        handle.processor.take(id);
+        handle.link.borrow_mut().send(start)?;
+        Ok(Self(handle))
     }
 
     /// Blocks the thread until the program has nothing more to do at this time.
     pub(crate) fn receive(&mut self) -> io::Result<Turn> {
-        self.link.receive()
+        self.0.link.borrow_mut().receive()
     }
 
     pub(crate) fn send(&mut self, reply: &Reply) -> io::Result<()> {
-        self.link.send(reply)
+        self.0.link.borrow_mut().send(reply)
     }
 
     /// Kills the process, and returns how it ended if it did so before.
     pub(crate) fn kill(&mut self) -> io::Result<ExitStatus> {
-        let status = request(server().map_err(io::Error::other)?, Request::Kill(self.id), &[])?;
-        self.id = 0;
-        Ok(ExitStatus::from_raw(status))
+        request(Request::Kill(self.0.id.take()), &[]).map(ExitStatus::from_raw)
     }
 }
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        if self.id != 0
-            && let Ok(server) = server()
-        {
+impl Handle {
+    /// The process waits for a reply whenever no task is in one of its turns.
+    fn ask(&self, request: SnapshotRequest) -> Result<(), String> {
+        let link = &mut *self.link.borrow_mut();
+        let answer = link.send(&Reply::Snapshot(request)).and_then(|()| link.receive());
+        answer.unwrap_or_else(|error| Err(format!("a process of a node has died: {error}")))
+    }
+
+    fn kill_if_own(&self) {
+        if self.is_own.get() && self.id.get() != 0 {
             // If the server is gone, so are its processes.
-            let _gone = request(server, Request::Kill(self.id), &[]);
+            let _gone = request(Request::Kill(self.id.take()), &[]);
         }
     }
 }
 
+impl Drop for Handle {
+    fn drop(&mut self) {
+        self.kill_if_own();
+    }
+}
+
+/// Adds a snapshot to each process of this thread.
+pub(super) fn save_all() -> Result<(), String> {
+    all().iter().try_for_each(|process| {
+        process.snapshots.update(|count| count + 1);
+        process.ask(SnapshotRequest::Save)
+    })
+}
+
+/// Returns each process to its latest snapshot. Returns whether all have succeeded.
+pub(super) fn restore_all(processor: Option<usize>) -> bool {
+    let request =
+        |process: &Handle| SnapshotRequest::Restore { index: process.snapshots.get() - 1, processor };
+    all().iter().all(|process| process.ask(request(process)).is_ok())
+}
+
+/// Leaves the processes so far to the parent of this fork.
+pub(super) fn disown_all() {
+    for process in all() {
+        process.is_own.set(false);
+    }
+}
+
+pub(super) fn kill_own() {
+    for process in all() {
+        process.kill_if_own();
+    }
+}
+
+fn all() -> Vec<Rc<Handle>> {
+    PROCESSES.with_borrow(|all| all.iter().filter_map(Weak::upgrade).collect())
+}
+
+pub(super) fn has_server() -> bool {
+    server().is_some()
+}
+
+/// Leaves the server to the parent of this fork.
+pub(super) fn forget_server() {
+    *server() = None;
+}
+
+fn server() -> MutexGuard<'static, Option<Result<UnixStream, Unsupported>>> {
+    SERVER.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// Starts the server at the first call.
-fn server() -> Result<&'static Mutex<UnixStream>, Unsupported> {
-    static SERVER: OnceLock<Result<Mutex<UnixStream>, Unsupported>> = OnceLock::new();
+fn with_server<T>(body: impl FnOnce(&mut UnixStream) -> T) -> Result<T, Unsupported> {
     let start = || match start_server() {
-        Ok((control, SUPPORTED)) => Ok(Mutex::new(control)),
+        Ok((control, SUPPORTED)) => Ok(control),
         Ok((_, CANNOT_MAP_CODE)) => Err("allow the test to map a memory file as code".to_owned()),
         Ok(_) => Err("use Linux 5.11 or newer, with syscall user dispatch".to_owned()),
         Err(error) => Err(format!("the test binary could not start itself a second time: {error}")),
     };
-    SERVER.get_or_init(|| start().map_err(|reason| Unsupported { reason })).as_ref().map_err(Clone::clone)
+    let mut server = server();
+    let started = server.get_or_insert_with(|| start().map_err(|reason| Unsupported { reason }));
+    started.as_mut().map(body).map_err(|unsupported| unsupported.clone())
 }
 
 fn start_server() -> io::Result<(UnixStream, u8)> {
@@ -117,8 +197,12 @@ fn start_server() -> io::Result<(UnixStream, u8)> {
     Ok((ours, answer[0]))
 }
 
-fn request(server: &Mutex<UnixStream>, request: Request, descriptors: &[BorrowedFd<'_>]) -> io::Result<i32> {
-    let mut server = server.lock().unwrap_or_else(PoisonError::into_inner);
+fn request(request: Request, descriptors: &[BorrowedFd<'_>]) -> io::Result<i32> {
+    with_server(|server| exchange(server, request, descriptors))
+        .map_err(|unsupported| io::Error::new(io::ErrorKind::Unsupported, unsupported))?
+}
+
+fn exchange(server: &mut UnixStream, request: Request, descriptors: &[BorrowedFd<'_>]) -> io::Result<i32> {
     let message = request.encode();
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
     let mut ancillary = SendAncillaryBuffer::new(&mut space);

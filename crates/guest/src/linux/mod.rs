@@ -17,6 +17,7 @@ mod erased;
 mod execution;
 mod launcher;
 mod node;
+pub mod snapshots;
 
 pub(crate) use execution::{execute, exit_status};
 pub use launcher::check_support;

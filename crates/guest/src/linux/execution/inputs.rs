@@ -32,6 +32,8 @@ pub(super) struct Contents {
     pub(super) random: RandomSites,
 }
 
+static FILES: Mutex<BTreeMap<PathBuf, Arc<Inspected>>> = Mutex::new(BTreeMap::new());
+
 /// Notes a path of the machine on which a cached disk would depend.
 pub(super) fn note_file(path: &Path) {
     simulator::current().inspect(|simulator| simulator.note_file(path));
@@ -39,7 +41,6 @@ pub(super) fn note_file(path: &Path) {
 
 /// Returns the same value until the file changes.
 pub(super) fn inspect(path: &[u8]) -> Arc<Inspected> {
-    static FILES: Mutex<BTreeMap<PathBuf, Arc<Inspected>>> = Mutex::new(BTreeMap::new());
     let path = PathBuf::from(OsStr::from_bytes(path));
     let version = path.metadata().and_then(|metadata| Ok((metadata.len(), metadata.modified()?))).ok();
     let mut files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
@@ -54,6 +55,13 @@ pub(super) fn inspect(path: &[u8]) -> Arc<Inspected> {
         files.insert(path.clone(), Arc::new(new));
     }
     Arc::clone(&files[&path])
+}
+
+/// Finds the functions of all files so far, as a run with code sites does.
+pub(crate) fn find_all_functions() {
+    for file in FILES.lock().unwrap_or_else(PoisonError::into_inner).values() {
+        file.accesses();
+    }
 }
 
 impl Inspected {

@@ -27,6 +27,7 @@ use crate::linux::erased::{BoxFuture, Providers};
 use crate::linux::node::remote_disks;
 use crate::linux::sys::Entry;
 use crate::settings::Main;
+pub(super) use inputs::find_all_functions;
 use neighbors::{Kernel, Neighbors, Sharing};
 
 /// Runs a program on the node of `providers`, until it ends. An executable joins the node's kernel, if there is one.

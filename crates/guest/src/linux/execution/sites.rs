@@ -1,5 +1,6 @@
 //! Connects the code sites of a kernel to the simulator, which chooses them and decides their faults.
 
+use std::cell::OnceCell;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -10,7 +11,8 @@ use crate::linux::wire::{Access, Hit, SharedSite, SiteFault, SiteMode, SiteRepor
 
 pub(super) struct Sites {
     simulator: Rc<dyn Simulator>,
-    plan: SitePlan,
+    /// Empty while the plan is [undecided](SitePlan::Undecided).
+    plan: OnceCell<Option<SitePlan>>,
     /// Number of sites that the processes have received.
     sent: usize,
 }
@@ -19,17 +21,27 @@ impl Sites {
     /// Returns `None` if this run has no breakpoints.
     pub(super) fn new() -> Option<Self> {
         let simulator = simulator::current()?;
-        let plan = simulator.plan_sites()?;
+        let plan = match simulator.plan_sites()? {
+            SitePlan::Undecided => OnceCell::new(),
+            plan => Some(plan).into(),
+        };
         Some(Self { simulator, plan, sent: 0 })
     }
 
     pub(super) fn mode(&self) -> SiteMode {
-        match self.plan {
-            _ if !self.simulator.are_sites_active() => SiteMode::Off,
-            SitePlan::Survey if self.sent > SURVEY_SITES_MAX => SiteMode::Off,
-            SitePlan::Survey => SiteMode::Survey,
-            SitePlan::Chosen(_) => SiteMode::Chosen,
+        match self.active_plan() {
+            None | Some(SitePlan::Undecided) => SiteMode::Off,
+            Some(SitePlan::Survey) if self.sent > SURVEY_SITES_MAX => SiteMode::Off,
+            Some(SitePlan::Survey) => SiteMode::Survey,
+            Some(SitePlan::Chosen(_)) => SiteMode::Chosen,
         }
+    }
+
+    fn active_plan(&self) -> Option<&SitePlan> {
+        self.simulator
+            .are_sites_active()
+            .then(|| self.plan.get_or_init(|| self.simulator.plan_sites()))?
+            .as_ref()
     }
 
     pub(super) fn find(&mut self, path: &[u8], offsets: Range<u64>) -> Vec<Access> {
@@ -39,10 +51,10 @@ impl Sites {
             self.warn_of_missing_sites(path);
         }
         let mut accesses = Vec::new();
-        match &self.plan {
-            SitePlan::Survey if self.mode() == SiteMode::Off => {}
-            SitePlan::Survey => accesses.extend(all.within(offsets)),
-            SitePlan::Chosen(sites) => {
+        match self.plan.get().and_then(Option::as_ref) {
+            Some(SitePlan::Survey) if self.mode() != SiteMode::Off => accesses.extend(all.within(offsets)),
+            None | Some(SitePlan::Survey | SitePlan::Undecided) => {}
+            Some(SitePlan::Chosen(sites)) => {
                 accesses.extend(sites.iter().filter_map(|site| all.find(*site)));
                 accesses.retain(|access| offsets.contains(&access.offset.into()));
                 accesses.sort_by_key(|access| access.offset);

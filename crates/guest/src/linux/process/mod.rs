@@ -18,7 +18,8 @@ use std::sync::Arc;
 use crate::linux::kernel::{self, Effect, Files, Kernel, SIGPIPE, SignalAction, ThreadId};
 use crate::linux::link::Link;
 use crate::linux::wire::{
-    BlockedThread, Decision, ExitReason, ProgramId, Reply, Report, Stack, Start, Step, Stream, Turn,
+    BlockedThread, Decision, ExitReason, ProgramId, Reply, Report, SnapshotRequest, Stack, Start, Step,
+    Stream, Turn,
 };
 pub(crate) use dirty::{PAGE_BYTES, WINDOW_BYTES};
 pub(crate) use page_cache::{PageCache, PageCaches};
@@ -85,6 +86,8 @@ pub(crate) enum Threads {
         switch: fn(ThreadId),
         /// Adds the leader of another program.
         join: fn(Box<Start>),
+        /// Saves or restores all processes. Each restore returns from the call that has saved.
+        snapshot: fn(SnapshotRequest) -> Result<(), String>,
     },
 }
 
@@ -279,7 +282,11 @@ impl Process {
                 self.joining = Some(start);
             }
             Reply::Describe => return false,
-            reply @ (Reply::Decisions(_) | Reply::Offsets(_) | Reply::Sites(_) | Reply::Fault(_)) => {
+            reply @ (Reply::Decisions(_)
+            | Reply::Offsets(_)
+            | Reply::Sites(_)
+            | Reply::Fault(_)
+            | Reply::Snapshot(_)) => {
                 unreachable!("the node must not answer a wait with {reply:?}")
             }
         }
@@ -306,11 +313,30 @@ impl Process {
     fn end(&mut self, exit_reason: ExitReason) -> ! {
         self.kernel.node.files.reset_connections();
         self.send(Step::End(exit_reason));
+        if let Threads::Fibers { .. } = self.machine.threads {
+            // A snapshot can come before the node kills the process.
+            self.receive();
+        }
         halt()
     }
 
     fn receive(&mut self) -> Reply {
-        self.link.receive().unwrap_or_else(|_| halt())
+        loop {
+            let request = match self.link.receive().unwrap_or_else(|_| halt()) {
+                Reply::Snapshot(request) => request,
+                reply => return reply,
+            };
+            let result = match self.machine.threads {
+                Threads::Native { .. } => Err("the threads of a function cannot be copied".to_owned()),
+                Threads::Fibers { snapshot, .. } => {
+                    self.page_caches.unprotect_all();
+                    snapshot(request)
+                }
+            };
+            if self.link.send(&result).is_err() {
+                halt();
+            }
+        }
     }
 
     /// Ends a turn. Only turns in which time may pass carry work and reports.

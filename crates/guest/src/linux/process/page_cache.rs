@@ -116,6 +116,12 @@ impl PageCaches {
         }
     }
 
+    /// Ends the write protection in all processes, because their copies would lack it.
+    pub(super) fn unprotect_all(&mut self) {
+        self.tracker.remove_all();
+        self.files.values_mut().for_each(PageCache::reset_protection);
+    }
+
     /// Notes that the running process creates, moves or copies shared mappings. In the memory that the child of a vfork(2)
     /// has borrowed, the kernel loses track of them. Then any page may change.
     pub(crate) fn note_new_mappings(&mut self, kernel: &Kernel) {

@@ -34,6 +34,7 @@ mod sites;
 
 // The start of a process.
 mod entry;
+pub(crate) mod fork;
 mod server;
 mod stack;
 mod startup;

@@ -14,8 +14,8 @@ use std::{env, fs, io, slice};
 
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 use rustix::process::{
-    Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper, waitpgid,
-    waitpid,
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, kill_process, kill_process_group,
+    set_child_subreaper, waitid, waitpgid, waitpid,
 };
 
 use super::{auxv, dispatch, image, startup};
@@ -189,7 +189,11 @@ fn receive(control: &UnixStream) -> Option<(Request, Option<Descriptors>)> {
 /// Kills a process, if it still runs, and returns its wait status.
 fn kill(id: i32) -> i32 {
     let Some(id) = Pid::from_raw(id) else { return 0 };
-    // The process is not yet reaped, so its id cannot belong to another one.
+    // The id of a process that is not yet reaped cannot belong to another one. A branch may have reaped it.
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    if waitid(WaitId::Pid(id), options).is_err() {
+        return 0;
+    }
     let _gone = kill_process(id, Signal::KILL);
     let has_group = kill_process_group(id, Signal::KILL).is_ok();
     let status = waitpid(Some(id), WaitOptions::empty()).ok().flatten();

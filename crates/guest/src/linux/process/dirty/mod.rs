@@ -47,6 +47,11 @@ impl Tracker {
         self.protectors.remove(&process).is_some()
     }
 
+    /// Like [`Self::remove`], for all processes.
+    pub(super) fn remove_all(&mut self) {
+        self.protectors.clear();
+    }
+
     /// Sets the views of a file. Only the `running` process can get a protector.
     pub(super) fn update(&mut self, protection: &mut Protection, views: Vec<View>, running: u32) {
         if self.is_disabled || protection.views.as_ref() != Some(&views) {

@@ -19,7 +19,7 @@ use super::machine::context::{self, Context};
 use super::machine::fibers::{self, Hooks};
 pub(crate) use super::machine::hosts::SIGNAL_EXIT_CODES;
 use super::machine::memory::{self, Request};
-use super::machine::{hosts, vdso};
+use super::machine::{hosts, snapshot, vdso};
 use super::{calls, heap, image, sites};
 use crate::linux::kernel::{Exit, Next, ThreadId};
 use crate::linux::link::Link;
@@ -47,8 +47,8 @@ thread_local! {
 pub(super) fn run(mut link: Link, start: &Start, table: Option<OwnedFd>) -> ! {
     link.shrink();
     let prepared = prepare_machine();
-    let machine =
-        Machine { threads: Threads::Fibers { switch, join }, stack: context::copy_stack, set_free_visits };
+    let threads = Threads::Fibers { switch, join, snapshot: snapshot::handle };
+    let machine = Machine { threads, stack: context::copy_stack, set_free_visits };
     process::start(link, start, machine);
     if let Err(reason) = prepared {
         process::end(ExitReason::NotExecutable(reason));

@@ -63,6 +63,22 @@ pub(super) fn is_shared() -> bool {
     unsafe { IS_SHARED }
 }
 
+/// Number of ranges that [`used`] returns.
+pub(super) const PARTS: usize = RANGES + 1;
+
+/// The addresses that hold the state of the heap. All others have zeros.
+pub(super) fn used() -> [std::ops::Range<u64>; PARTS] {
+    // SAFETY: this is the running thread, and no other runs until the function returns.
+    let ranges = unsafe { &(*HEAP).ranges };
+    std::array::from_fn(|index| {
+        let (start, bytes) = match ranges.get(index) {
+            Some(range) => (BASE + index * RANGE_BYTES, range.used),
+            None => (BASE, size_of::<Heap>()),
+        };
+        start as u64..(start + bytes) as u64
+    })
+}
+
 /// Whether a block is of this heap.
 #[inline]
 pub(super) fn has(block: *mut u8) -> bool {

@@ -4,13 +4,14 @@
 
 use std::arch::naked_asm;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ptr;
 use std::rc::Rc;
 
 use super::context::{self, Context, SignalStack, VECTOR_BYTES_MAX};
 use super::hosts::{self, Turn};
 use super::memory::forward_to_host;
+use super::snapshot::Snapshots;
 use crate::linux::kernel::ThreadId;
 use crate::linux::sys::registers::PAGE_BYTES;
 use crate::linux::wire::Errno;
@@ -33,6 +34,7 @@ struct Fibers {
     all: RefCell<BTreeMap<ThreadId, Rc<Fiber>>>,
     running: RefCell<Rc<Fiber>>,
     hooks: Hooks,
+    snapshots: Snapshots,
 }
 
 struct Fiber {
@@ -61,13 +63,24 @@ pub(in crate::linux::sys) fn start(first: ThreadId, hooks: Hooks) -> ! {
     let stack = host.take_stack().expect("the first thread must get a stack");
     let fiber = Fiber::new(first, host, stack, prepare_stack(stack, &Context::default()));
     let all = RefCell::new(BTreeMap::from([(first, Rc::clone(&fiber))]));
-    FIBERS.set(Some(Box::leak(Box::new(Fibers { all, running: RefCell::new(fiber), hooks }))));
+    let fibers = Fibers { all, running: RefCell::new(fiber), hooks, snapshots: Snapshots::default() };
+    FIBERS.set(Some(Box::leak(Box::new(fibers))));
     (hooks.begin_host)();
     run_without_return()
 }
 
 pub(in crate::linux::sys) fn hooks() -> Hooks {
     fibers().hooks
+}
+
+pub(super) fn snapshots() -> &'static Snapshots {
+    &fibers().snapshots
+}
+
+/// The turns of all hosts but the running one.
+pub(super) fn other_turns() -> BTreeSet<*const Turn> {
+    let all = fibers().all.borrow();
+    all.values().map(|fiber| &raw const fiber.host.borrow().turn).filter(|turn| *turn != locate().1).collect()
 }
 
 /// Adds the fiber of the thread that `add` returns, in the running thread's host or in a copy of it.

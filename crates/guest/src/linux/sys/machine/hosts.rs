@@ -9,6 +9,7 @@ use rustix::process::{
 use rustix::thread::futex;
 
 use super::memory::forward_to_host;
+use super::snapshot;
 use crate::linux::wire::Errno;
 
 /// The futex word on which a process waits for its turn. It is in the shared heap.
@@ -21,16 +22,33 @@ pub(crate) const SIGNAL_EXIT_CODES: i32 = 128;
 impl Turn {
     /// Lets the process run. From here on, the caller must not touch the kernel's state.
     pub(super) fn give(&self) {
-        self.0.store(1, Ordering::Release);
-        let _has_not_waited_yet = futex::wake(&self.0, futex::Flags::empty(), 1);
+        self.wake(RUNS);
+    }
+
+    /// Like [`Self::give`], but the process follows the order of a snapshot, and then waits again.
+    pub(super) fn interrupt(&self) {
+        self.wake(HAS_ORDER);
     }
 
     pub(super) fn take(&self) {
-        while self.0.swap(0, Ordering::Acquire) == 0 {
-            let _has_changed = futex::wait(&self.0, futex::Flags::empty(), 0, None);
+        loop {
+            match self.0.swap(WAITS, Ordering::Acquire) {
+                RUNS => return,
+                HAS_ORDER => snapshot::follow_order(),
+                _ => _ = futex::wait(&self.0, futex::Flags::empty(), WAITS, None),
+            }
         }
     }
+
+    fn wake(&self, state: u32) {
+        self.0.store(state, Ordering::Release);
+        let _has_not_waited_yet = futex::wake(&self.0, futex::Flags::empty(), 1);
+    }
 }
+
+const WAITS: u32 = 0;
+const RUNS: u32 = 1;
+const HAS_ORDER: u32 = 2;
 
 /// Returns in a child. The calling process becomes the parent of all processes of the node, and reaps them.
 ///
@@ -55,7 +73,7 @@ pub(super) fn fork() -> Result<bool, Errno> {
     clone(libc::CLONE_PARENT, getppid().ok_or(libc::EAGAIN)?)
 }
 
-pub(super) fn exit(code: i32) -> ! {
+pub(crate) fn exit(code: i32) -> ! {
     // SAFETY: _exit(2) has no conditions.
     unsafe { libc::_exit(code) }
 }
