@@ -1,6 +1,6 @@
 //! The command line.
 
-use std::num::NonZeroUsize;
+use std::num::{NonZeroU64, NonZeroUsize};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -86,6 +86,9 @@ pub(crate) struct TestArgs {
     /// Real time for shrinking all failures; 0 turns it off
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1m")]
     pub(crate) shrink: Duration,
+    /// Repeat one in this many runs from its start, to check determinism and the snapshots [default: 16]
+    #[arg(long, value_name = "COUNT")]
+    pub(crate) repeat_every: Option<NonZeroU64>,
     /// Stop at the first failure
     #[arg(long)]
     pub(crate) fail_fast: bool,

@@ -2,12 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::num::NonZeroUsize;
+use std::num::{NonZeroU64, NonZeroUsize};
 use std::path::Path;
 use std::sync::Mutex;
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
-use std::thread;
-use std::time::Duration;
 
 use samestep_compose::Project;
 use samestep_sim::IterationControl;
@@ -51,15 +48,11 @@ pub(crate) fn run(args: &TestArgs) -> Result<u8> {
         regressions: files.regressions(),
         shrink_time_max: args.shrink,
         stops_at_first_failure: args.fail_fast,
+        has_short_runs: project.has_short_runs(),
+        repeat_every: args.repeat_every.map(NonZeroU64::get),
+        snapshots: Project::SNAPSHOTS,
     };
-    let findings = thread::scope(|scope| {
-        let (started, starts) = mpsc::channel();
-        scope.spawn(move || report_long_runs(&starts));
-        search.run(&output, phase_printer(), &|test| {
-            let _only_progress = started.send(());
-            project.define(test);
-        })
-    })?;
+    let findings = search.run(&output, phase_printer(), &|test| project.define(test))?;
 
     let report = report.finish(project.name(), findings, &output.replayer);
     print(&report.text());
@@ -82,25 +75,8 @@ fn phase_printer() -> Listener {
     })
 }
 
-/// The search prints its progress after runs, and one run of a heavy system can take minutes.
-fn report_long_runs(starts: &Receiver<()>) {
-    let mut silence = Duration::ZERO;
-    loop {
-        match starts.recv_timeout(SILENCE_MAX) {
-            Ok(()) => silence = Duration::ZERO,
-            Err(RecvTimeoutError::Timeout) => {
-                silence += SILENCE_MAX;
-                note(&format!("  the current run has taken {silence:?} so far"));
-            }
-            Err(RecvTimeoutError::Disconnected) => return,
-        }
-    }
-}
-
 fn write(path: &Path, report: &Report<'_>) -> Result<()> {
     let text = if path.extension().is_some_and(|it| it == "xml") { report.junit() } else { report.json() };
     let written = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(path, text));
     Ok(written.map_err(|error| format!("cannot write the report {}: {error}", path.display()))?)
 }
-
-const SILENCE_MAX: Duration = Duration::from_secs(15);

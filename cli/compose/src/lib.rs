@@ -18,7 +18,9 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use samestep_guest::service::snapshots;
 use samestep_sim::Test;
+use samestep_sim::command::Snapshots;
 
 #[doc(hidden)]
 pub use crate::file::Selection;
@@ -63,6 +65,15 @@ impl Project {
     /// The name of the node whose log has the course of a run.
     pub const NARRATOR: &str = run::CONDUCTOR;
 
+    pub const SNAPSHOTS: Snapshots = Snapshots {
+        fork_worker: snapshots::fork_worker,
+        join_worker: snapshots::join_worker,
+        save: snapshots::save,
+        restore: snapshots::restore,
+        branch: snapshots::branch,
+        exit: snapshots::exit,
+    };
+
     /// `selection` must be complete. No service sees the absolute paths `hidden`, or the default paths of results.
     pub fn load_all(
         selection: &Selection,
@@ -75,6 +86,10 @@ impl Project {
 
     pub fn name(&self) -> &str {
         &self.plan.name
+    }
+
+    pub fn has_short_runs(&self) -> bool {
+        self.plan.settings.short_runs.unwrap_or(true)
     }
 
     /// The variables that the file uses, from the environment or `.env`. An unset one is `None`.

@@ -8,6 +8,8 @@ mod images;
 mod known;
 mod project;
 mod services;
+mod short_runs;
+mod snapshots;
 mod start;
 mod templates;
 mod volumes;

@@ -129,6 +129,7 @@ pub mod runner {
 /// The interface for samestep-compose and samestep-cli, which pin this crate's version. It is not public.
 #[doc(hidden)]
 pub mod command {
+    pub use crate::campaign::command::worker::Snapshots;
     pub use crate::campaign::command::{Cause, ExplainedRun, Findings, Output, Search, inspect, replay, up};
     pub use crate::campaign::environment::new_seed;
     pub use crate::campaign::verdict::{KnownCause, Property, PropertyStatus, Verdict};

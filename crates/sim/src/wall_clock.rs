@@ -96,6 +96,16 @@ impl Clocks {
         self.nodes.push(NodeClock { ahead_nanos, drift_ppm, since: kernel.now, steps, timer });
     }
 
+    /// Gives correct clocks the errors of `configuration`. Programs may have read them, so an offset counts as a jump.
+    pub(crate) fn reconfigure<E>(&mut self, kernel: &mut Kernel<E>, configuration: ClockConfiguration) {
+        self.configuration = configuration;
+        for (node, _) in (0..).map(NodeId).zip(std::mem::take(&mut self.nodes)) {
+            self.node_added(kernel, node);
+            let offset = std::mem::take(&mut self.nodes[node.0 as usize].ahead_nanos);
+            self.step(kernel, node, offset);
+        }
+    }
+
     /// Reads the wall clock of `node`, or of the test itself, in nanoseconds since the start of the world. The result
     /// can be negative. `drift_nanos_max` is the limit of [`Self::timer`].
     pub(crate) fn wall_clock<E>(

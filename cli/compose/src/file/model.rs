@@ -123,6 +123,7 @@ pub(crate) struct Settings {
     pub(crate) faults: Faults,
     /// The simulated time with faults in each run, from 1 s to 1 h.
     pub(crate) duration: Option<Duration>,
+    pub(crate) short_runs: Option<bool>,
     pub(crate) date: Option<Date>,
     pub(crate) disk: Disk,
     pub(crate) ready: Option<Ready>,

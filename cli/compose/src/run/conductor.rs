@@ -1,5 +1,6 @@
 //! The phases of a run: the start, the time with faults, and the final checks.
 
+use std::cell::RefCell;
 use std::error::Error;
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use crate::plan::Plan;
 #[derive(Clone)]
 pub(super) struct Conductor {
     pub(super) system: Rc<System>,
-    pub(super) schedule: Option<Rc<Schedule>>,
+    /// Replaced at the end of a shared start.
+    pub(super) schedule: Rc<RefCell<Option<Schedule>>>,
 }
 
 impl Conductor {
@@ -29,7 +31,8 @@ impl Conductor {
             drop(context.task().spawn("health check", container.watch_health()));
         }
         self.complete(Stage::Start).await;
-        if let Some(schedule) = &self.schedule
+        system.supervisor.end_shared_start();
+        if let Some(schedule) = &self.schedule()
             && let Some(first) = schedule.first
         {
             Commands::new(system, schedule).start(first);
@@ -47,7 +50,8 @@ impl Conductor {
         self.warn_of_late_setup().await;
         let duration = context.chaos_time().unwrap_or_default();
         let healed = context.time().sleep_until(context.time().now() + duration + MOMENT);
-        let mut commands = self.schedule.as_ref().map(|schedule| Commands::new(system, schedule));
+        let schedule = self.schedule();
+        let mut commands = schedule.as_ref().map(|schedule| Commands::new(system, schedule));
         match &mut commands {
             Some(commands) => _ = until(healed, commands.drive()).await,
             None => healed.await,
@@ -68,6 +72,10 @@ impl Conductor {
         system.supervisor.finish();
         system.finished.request();
         Ok(())
+    }
+
+    fn schedule(&self) -> Option<Schedule> {
+        self.schedule.borrow().clone()
     }
 
     async fn complete(&self, stage: Stage) {

@@ -112,7 +112,7 @@ impl Container {
             .service(service)
             .host_name(host_name)
             .env("HOSTNAME", host_name)
-            .env("SAMESTEP_FAULT_SECONDS", self.system.plan.duration().as_secs().to_string())
+            .env("SAMESTEP_FAULT_SECONDS", self.workload_time().as_secs().to_string())
             .current_dir(&plan.directory)
             .user(&plan.user.name, plan.user.id)
             .compute_limit(COMPUTE_LIMIT)
@@ -132,6 +132,12 @@ impl Container {
     pub(super) fn command_of(&self, user: &User, path: impl Into<PathBuf>, syncs_changes: bool) -> Program {
         let service = Service { syncs_changes, ..self.service_of(user) };
         Program::executable(path).service(service).compute_limit(COMPUTE_LIMIT)
+    }
+
+    /// A program that starts before readiness cannot know the length of its run, so it always gets the full one.
+    fn workload_time(&self) -> Duration {
+        let length = self.system.supervisor.short_length().filter(|_| self.plan().starts_when_ready);
+        length.unwrap_or_else(|| self.system.plan.duration())
     }
 
     fn service_of(&self, user: &User) -> Service {

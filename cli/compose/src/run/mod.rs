@@ -11,7 +11,7 @@ pub(crate) mod inspect;
 mod schedule;
 mod stop;
 
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
@@ -149,7 +149,11 @@ fn add_container(container: Container, test: &mut Test) {
 
 fn add_conductor(system: &Rc<System>, test: &mut Test) {
     let plan = &system.plan;
-    let schedule = Schedule::draw(plan, test).map(Rc::new);
+    let schedule = Rc::new(RefCell::new(Schedule::draw(plan, test)));
+    test.redraw_after_shared_start({
+        let (plan, schedule) = (Arc::clone(plan), Rc::clone(&schedule));
+        move |test| *schedule.borrow_mut() = Schedule::draw(&plan, test)
+    });
     let service = Service {
         name: CONDUCTOR.to_owned(),
         aliases: Vec::new(),

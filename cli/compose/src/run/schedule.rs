@@ -9,6 +9,7 @@ use samestep_sim::Test;
 use crate::plan::{Kind, Plan};
 
 /// Commands are indices into the template.
+#[derive(Clone)]
 pub(super) struct Schedule {
     pub(super) template: usize,
     pub(super) first: Option<usize>,

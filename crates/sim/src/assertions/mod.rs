@@ -37,6 +37,7 @@ pub(crate) use checks::Checks;
 pub(crate) use contracts::{all_sometimes_reached, violations as contract_violations};
 pub(crate) use current::{Scope, publish as publish_checks};
 pub(crate) use external::apply_message;
+pub(crate) use external::portable::PortableChecks;
 pub(crate) use forward::{apply_check, forward_checks};
 pub(crate) use invariant::{Invariants, JsonInvariant};
 

@@ -1,6 +1,10 @@
 //! Searches and replays for the command `samestep`. They read no environment variable, and return data instead of
 //! panicking.
 
+mod message;
+mod pool;
+pub(crate) mod worker;
+
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::Write as _;
@@ -11,14 +15,17 @@ use crate::campaign::check::{COMPARE_EVERY, SHRINK_RUNS_MAX, passed_replay_text,
 use crate::campaign::environment::{TestName, seed_of_shard};
 use crate::campaign::failure_text::{notes, reach_text, unused_faults_text, warnings_text};
 use crate::campaign::parallel::jobs_of_machine;
-use crate::campaign::progress::print_now;
+use crate::campaign::progress::{print_now, with_reports_of_long_runs};
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::{Replay, parse_line, regressions};
 use crate::campaign::run_report::{explain, request_with_events};
 use crate::campaign::run_twice::compare_with_repetitions;
+use crate::campaign::search::outlines::{Lengths, OWN_STARTS_FIRST, Obstacle};
 use crate::campaign::stopwatch::WallTimer;
 use crate::campaign::verdict::{KnownCause, Property, Verdict};
-use crate::campaign::{self, CAUSES_SHOWN_MAX, CampaignPlan, CampaignReport, FailedRun, IterationControl};
+use crate::campaign::{
+    self, CAUSES_SHOWN_MAX, CampaignPlan, CampaignReport, FailedRun, IterationControl, Prelude,
+};
 use crate::failure::Failure;
 use crate::failure::known::entry_for;
 use crate::failure::stuck::with_watch;
@@ -30,6 +37,8 @@ use crate::run::request::{Outcome, Request, Scenario};
 use crate::scenario::Test;
 use crate::scenario::cluster::with_causes;
 use crate::scenario::supervisor::evidence::Doubt;
+use pool::Pool;
+use worker::Snapshots;
 
 /// The settings of a search. [`Check`](crate::Check) describes them.
 #[derive(Clone, Debug)]
@@ -44,6 +53,11 @@ pub struct Search {
     pub regressions: PathBuf,
     pub shrink_time_max: Duration,
     pub stops_at_first_failure: bool,
+    /// Whether most runs are short, if the clients allow that.
+    pub has_short_runs: bool,
+    /// One in this many runs is repeated from its start.
+    pub repeat_every: Option<u64>,
+    pub snapshots: Snapshots,
 }
 
 /// The files that are written for a run.
@@ -110,7 +124,7 @@ pub struct ExplainedRun {
 
 impl Search {
     /// Makes the run without faults, whose output goes to `listener`. If its system becomes ready, runs the search, and
-    /// prints its progress.
+    /// prints its progress. The process should have no other thread, because it forks its workers.
     pub fn run(
         self,
         output: &Output,
@@ -121,40 +135,39 @@ impl Search {
             .map_err(|error| format!("{}: {}", self.regressions.display(), with_causes(&error)))?;
         let scenario = test_scenario(define);
         let timer = WallTimer::start();
-        let mut start = run_without_faults(&scenario, listener);
+        let mut start =
+            with_reports_of_long_runs(&scenario, |scenario| run_without_faults(scenario, listener));
         if is_never_ready(&start) {
             return Ok(never_ready(&mut start, output));
         }
-        let plan = self.into_plan(output);
-        print_now(estimate(&plan, timer.elapsed()));
-        let fails_without_faults = start.failure().is_some();
         start.report.trace = Vec::new();
-        let report = campaign::run_after(&plan, &scenario, Some(start));
-
-        let directory = FailureDirectory::for_search(output.directory.clone());
-        let unused_faults = unused_faults_text(&report);
-        let mut failures_by_cause: BTreeMap<&String, Vec<&Failure>> = BTreeMap::new();
-        for run in &report.failed {
-            failures_by_cause.entry(&run.cause).or_default().push(&run.failures[0]);
-        }
-        let cause = |(index, run): (usize, &FailedRun)| {
-            let failures = run.shrunk.as_ref().map_or(&run.failures, |shrunk| &shrunk.failures);
-            let mut explained = ExplainedRun::new(failures.first(), run.line());
-            if index < CAUSES_SHOWN_MAX {
-                explain(&scenario, run, |parts, explanation| {
-                    explained.text =
-                        [parts.heading.as_str(), &explanation.brief(), &parts.disk_model].concat();
-                    explained.write(&(parts.whole() + &unused_faults), explanation, output, &directory);
-                });
+        start.report.payloads.clear();
+        let full_time = timer.elapsed();
+        let (snapshots, has_short_runs) = (self.snapshots, self.has_short_runs);
+        let plan = self.into_plan(output);
+        let runs_max =
+            if let IterationControl::FixedCount(count) = plan.control { count } else { usize::MAX };
+        let pool = Pool::new(&scenario, snapshots, plan.jobs.min(runs_max.saturating_sub(OWN_STARTS_FIRST)));
+        Ok(with_reports_of_long_runs(&pool, |scenario| {
+            let timer = WallTimer::start();
+            let lengths =
+                if has_short_runs && runs_max > 1 { calibrate(scenario, &start) } else { Lengths::default() };
+            print_now(estimate(&plan, full_time, lengths.shortest().map(|_| timer.elapsed())));
+            let fails_without_faults = start.failure().is_some();
+            let search = |without_faults| {
+                campaign::run_after(
+                    &plan,
+                    scenario,
+                    Some(Prelude { without_faults, lengths: lengths.clone() }),
+                )
+            };
+            let mut report = search(start);
+            if let Some(run) = &report.refuted_run {
+                pool.stop_using(&format!("the run {run} {REFUTED}"));
+                report = search(scenario.run(&Request::without_faults()));
             }
-            let known_entry = Some(entry_for(&run.failures[0], &failures_by_cause[&run.cause]));
-            Cause { run: explained, count: report.causes[&run.cause], known_entry }
-        };
-        let causes = report.failed.iter().filter(|run| run.is_first).enumerate().map(cause).collect();
-        let reach =
-            if report.failed.is_empty() { reach_text(&report, "--runs or --time") } else { String::new() };
-        let notes = notes(&report) + &report.work.text() + &reach;
-        Ok(Findings { fails_without_faults, causes, notes, unused_faults, ..Findings::of(&report) })
+            Findings { fails_without_faults, ..Findings::explained(&report, scenario, output) }
+        }))
     }
 
     fn into_plan(self, output: &Output) -> CampaignPlan {
@@ -173,7 +186,7 @@ impl Search {
             shrink_time_max: self.shrink_time_max,
             announces_as: Some(output.test()),
             stops_at_first_failure: self.stops_at_first_failure,
-            check_every: COMPARE_EVERY,
+            check_every: self.repeat_every.unwrap_or(COMPARE_EVERY),
             process: None,
             only: None,
         }
@@ -181,6 +194,34 @@ impl Search {
 }
 
 impl Findings {
+    /// Also writes the files of the causes.
+    fn explained(report: &CampaignReport, scenario: &dyn Scenario, output: &Output) -> Self {
+        let directory = FailureDirectory::for_search(output.directory.clone());
+        let unused_faults = unused_faults_text(report);
+        let mut failures_by_cause: BTreeMap<&String, Vec<&Failure>> = BTreeMap::new();
+        for run in &report.failed {
+            failures_by_cause.entry(&run.cause).or_default().push(&run.failures[0]);
+        }
+        let cause = |(index, run): (usize, &FailedRun)| {
+            let failures = run.shrunk.as_ref().map_or(&run.failures, |shrunk| &shrunk.failures);
+            let mut explained = ExplainedRun::new(failures.first(), run.line());
+            if index < CAUSES_SHOWN_MAX {
+                explain(scenario, run, |parts, explanation| {
+                    explained.text =
+                        [parts.heading.as_str(), &explanation.brief(), &parts.disk_model].concat();
+                    explained.write(&(parts.whole() + &unused_faults), explanation, output, &directory);
+                });
+            }
+            let known_entry = Some(entry_for(&run.failures[0], &failures_by_cause[&run.cause]));
+            Cause { run: explained, count: report.causes[&run.cause], known_entry }
+        };
+        let causes = report.failed.iter().filter(|run| run.is_first).enumerate().map(cause).collect();
+        let reach =
+            if report.failed.is_empty() { reach_text(report, "--runs or --time") } else { String::new() };
+        let notes = notes(report) + &report.work.lengths_text() + &report.work.text() + &reach;
+        Self { causes, notes, unused_faults, ..Self::of(report) }
+    }
+
     /// The findings without causes and notes.
     fn of(report: &CampaignReport) -> Self {
         Self {
@@ -350,9 +391,24 @@ fn explain_start(outcome: &Outcome, output: &Output, directory: &FailureDirector
     run
 }
 
-/// Says how long the search will take, if one run takes `time`.
-fn estimate(plan: &CampaignPlan, time: Duration) -> String {
-    let seconds = time.as_secs_f64();
+/// Says why all runs are full, if the clients are the reason.
+fn calibrate(scenario: &dyn Scenario, full: &Outcome) -> Lengths {
+    Lengths::calibrate(scenario, full).unwrap_or_else(|obstacle| {
+        print_now(match obstacle {
+            Obstacle::IgnoredLength => {
+                "  all runs are full. If the clients worked for $SAMESTEP_FAULT_SECONDS, most could be short"
+            }
+            Obstacle::NeedsMoreTime => {
+                "  all runs are full, because the clients fail or hardly work if $SAMESTEP_FAULT_SECONDS is small"
+            }
+        });
+        Lengths::default()
+    })
+}
+
+/// Says how long the search will take, from the times of a full and of a short run without faults.
+fn estimate(plan: &CampaignPlan, full: Duration, short: Option<Duration>) -> String {
+    let seconds = short.map_or(full, |short| (full + 2 * short) / 3).as_secs_f64();
     let jobs = plan.jobs.max(1);
     let count = |number: usize| f64::from(u32::try_from(number).unwrap_or(u32::MAX));
     let forecast = match plan.control {
@@ -371,6 +427,7 @@ fn estimate(plan: &CampaignPlan, time: Duration) -> String {
         }
         _ => "the search begins".to_owned(),
     };
+    let seconds = full.as_secs_f64();
     format!("{}: the run without faults took {seconds:.1} s, so {forecast}, {jobs} at a time", plan.name)
 }
 
@@ -392,5 +449,7 @@ fn changes_text(replay: &Replay, inputs: &Inputs, outcome: &Outcome) -> String {
     changes.iter().flat_map(|change| ["warning: ", change, "\n"]).collect()
 }
 
+const REFUTED: &str = "differed when it was repeated from its start, so the search begins again. A program may depend on \
+    something that the seed does not decide. If not, this is a bug of Samestep: please report it";
 /// The cost of a run in a search, with its restarts and its share of repetitions, per cost of the run without faults.
 const COST_OF_FAULTS: f64 = 1.2;

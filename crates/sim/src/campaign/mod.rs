@@ -34,7 +34,7 @@ use crate::failure::Failure;
 use crate::kernel::fault_log::FaultFamily;
 use crate::scenario::supervisor::evidence::Evidence;
 
-pub(crate) use search::{run, run_after};
+pub(crate) use search::{Prelude, run, run_after};
 
 /// The condition that ends a campaign of runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,6 +122,8 @@ pub(crate) struct CampaignReport {
     pub(crate) notes: Vec<String>,
     /// One message per cause of a warning.
     pub(crate) warnings: BTreeMap<String, String>,
+    /// The run that differed from its repetition without a snapshot. The search has ended there, and is void.
+    pub(crate) refuted_run: Option<Replay>,
 }
 
 /// One run of a campaign.

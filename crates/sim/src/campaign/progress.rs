@@ -5,11 +5,14 @@ use std::cell::Cell;
 use std::fmt;
 use std::io::{self, Write};
 use std::sync::Once;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
 use std::time::Duration;
 
 use crate::campaign::stopwatch::WallTimer;
 use crate::failure::escaped;
 use crate::report::counted;
+use crate::run::request::{Request, Scenario};
 
 /// Prints a message at once, with its control characters escaped.
 pub(crate) fn print_now(text: impl fmt::Display) {
@@ -81,6 +84,34 @@ impl<'a> Progress<'a> {
     }
 }
 
+/// Calls `work` with `scenario`, and reports each long time in which no run begins. The search prints its progress after
+/// runs, and one run of a heavy system can take minutes.
+pub(super) fn with_reports_of_long_runs<T>(
+    scenario: &dyn Scenario,
+    work: impl FnOnce(&dyn Scenario) -> T,
+) -> T {
+    thread::scope(|scope| {
+        let (started, starts) = mpsc::channel();
+        scope.spawn(move || {
+            let mut silence = Duration::ZERO;
+            loop {
+                match starts.recv_timeout(SILENCE_MAX) {
+                    Ok(()) => silence = Duration::ZERO,
+                    Err(RecvTimeoutError::Timeout) => {
+                        silence += SILENCE_MAX;
+                        print_now(format_args!("  the current run has taken {silence:?} so far"));
+                    }
+                    Err(RecvTimeoutError::Disconnected) => return,
+                }
+            }
+        });
+        work(&move |request: &Request| {
+            let _only_progress = started.send(());
+            scenario.run(request)
+        })
+    })
+}
+
 /// The advice for a long search, if this crate is unoptimized.
 fn profile_note(opt_level: Option<&str>, elapsed: Duration) -> Option<&'static str> {
     (opt_level == Some("0") && elapsed >= LONG_SEARCH).then_some(PROFILE_NOTE)
@@ -88,6 +119,7 @@ fn profile_note(opt_level: Option<&str>, elapsed: Duration) -> Option<&'static s
 
 const FIRST_AFTER: Duration = Duration::from_secs(5);
 const EVERY: Duration = Duration::from_secs(10);
+const SILENCE_MAX: Duration = Duration::from_secs(15);
 const LONG_SEARCH: Duration = Duration::from_secs(30);
 const PROFILE_NOTE: &str = "\
 note: the simulator is unoptimized. For faster searches, add these lines to the Cargo.toml of the workspace:

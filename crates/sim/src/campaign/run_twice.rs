@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use crate::campaign::determinism::{compare, compare_with_process};
 use crate::campaign::fresh_process::FreshProcess;
 use crate::failure::{Failure, escaped};
-use crate::run::request::{Outcome, Request, Scenario};
+use crate::run::request::{Outcome, Request, Scenario, Source};
 use crate::scenario::cluster::with_causes;
 
 /// Runs a scenario, and repeats it on another thread with another heap layout. If `process` is given, also repeats it
@@ -27,11 +27,22 @@ pub(super) fn compare_with_repetitions(
     scenario: &dyn Scenario,
     request: &Request,
     outcome: &mut Outcome,
-    attempts: u32,
+    mut attempts: u32,
     process: Option<&FreshProcess>,
 ) {
     if request.until_event.is_some() {
         return;
+    }
+    let request = &Request { forbids_snapshot: true, ..request.clone() };
+    if outcome.source == Source::Snapshot {
+        // This counts as a repetition, because the snapshot was in another process.
+        let whole = scenario.run(request);
+        if whole.witness().is_same(&outcome.witness()) {
+            outcome.source = Source::WholeRun;
+            attempts = attempts.saturating_sub(1);
+        } else {
+            *outcome = Outcome { source: Source::RefutedSnapshot, ..whole };
+        }
     }
     let first = outcome.witness();
     let again = |keep| scenario.run(&Request { keep, ..request.clone() }).witness();
@@ -48,6 +59,8 @@ pub(super) fn compare_with_repetitions(
         for cause in &outcome.report.diagnostics.uncontrolled {
             let _ = write!(divergence.note, "\n  suspect: {}", escaped(cause));
         }
+        // The program differs by itself, so no snapshot is to blame.
+        outcome.source = Source::WholeRun;
         outcome.report.failures.insert(0, Failure::Divergence(divergence));
     }
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use crate::campaign::run_twice::run_twice;
 use crate::failure::Failure;
 use crate::failure::cause::DIVERGENCE;
-use crate::random::choice::{ChoiceFamily, ChoiceKey, FIRST_SDK_SITE, SECTION_DECISIONS, Tape};
+use crate::random::choice::{ChoiceFamily, ChoiceKey, SECTION_DECISIONS, Tape};
 use crate::random::stream::Stream;
 use crate::run::RunReport;
 use crate::run::request::{Outcome, Request, Scenario};
@@ -119,7 +119,7 @@ impl Attempt {
         let mut setup = best.clone();
         setup.retain(|key, _| {
             dropped = dropped.rotate_right(1);
-            is_setup(key) && dropped & 1 == 0
+            key.is_setup() && dropped & 1 == 0
         });
         Request {
             setup: self.keeps_setup.then_some(setup),
@@ -240,7 +240,7 @@ impl Search<'_> {
     /// Tries fewer families of faults and fewer members, and draws all other decisions again.
     fn drop_setup(&mut self) {
         let mut setup = self.tape().clone();
-        setup.retain(|key, _| is_setup(key));
+        setup.retain(|key, _| key.is_setup());
         let mut defaulted: &'static [ChoiceFamily] = &[];
         for key in [None].into_iter().chain(setup.keys().copied().map(Some).collect::<Vec<_>>()) {
             let mut fewer = setup.clone();
@@ -396,11 +396,6 @@ impl Search<'_> {
     }
 }
 
-/// Whether the decision is made before the world exists.
-fn is_setup(key: &ChoiceKey) -> bool {
-    key.family == ChoiceFamily::Setup || (key.family == ChoiceFamily::Test && key.place < FIRST_SDK_SITE)
-}
-
 fn is_stall(key: &ChoiceKey) -> bool {
     key.family == ChoiceFamily::Code
 }
@@ -418,7 +413,7 @@ const MINOR: [ChoiceFamily; 3] = [ChoiceFamily::Network, ChoiceFamily::Clock, Ch
 const SHIFTED_MAX: usize = 128;
 const SHIFT_MAX: u32 = 4;
 /// Families with many decisions, few of which matter.
-const DEFAULTED: &[ChoiceFamily] = &[ChoiceFamily::Latency, ChoiceFamily::Schedule];
+pub(super) const DEFAULTED: &[ChoiceFamily] = &[ChoiceFamily::Latency, ChoiceFamily::Schedule];
 /// A failure with this many decisions is small enough to understand.
 const FEW: usize = 8;
 const OTHER_SEEDS_MAX: usize = 400;

@@ -9,7 +9,7 @@ use crate::kernel::fault_arrivals::Arrivals;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
-use crate::random::choice::ChoiceFamily;
+use crate::random::choice::{Chance, ChoiceFamily};
 
 /// The device of one node.
 ///
@@ -88,7 +88,8 @@ impl Device {
         let slot = (0..self.slots.len()).min_by_key(|slot| self.slots[*slot]).unwrap_or(0);
         let begins = ready.max(self.slots[slot]).max(self.taken_in);
         self.taken_in = begins.after_nanos(share.saturating_mul(factor));
-        let over = self.taken_in.after_nanos(latency.saturating_mul(factor));
+        let delay = if matches!(load, Load::Sync) { self.delay_of_sync(kernel) } else { 0 };
+        let over = self.taken_in.after_nanos(latency.saturating_mul(factor).saturating_add(delay));
         self.slots[slot] = over;
         over
     }
@@ -121,6 +122,20 @@ impl Device {
         self.stalled_until.max(kernel.now)
     }
 
+    /// A server that does not wait for a sync shows that only if the sync is slower than its answer. Other operations
+    /// can overtake this one.
+    fn delay_of_sync<E>(&self, kernel: &mut Kernel<E>) -> u64 {
+        let site = ChoiceSite::Stall.of(self.node);
+        if !kernel.wants_slow_sync() || !kernel.choices.happens(ChoiceFamily::Disk, site, SLOW_SYNC) {
+            return 0;
+        }
+        let nanos = kernel.choices.within(ChoiceFamily::Disk, site, SLOW_SYNC_NANOS);
+        kernel.fault(FaultFamily::DiskStall, Some(self.node), || {
+            format!("a sync takes {} ms longer", nanos / 1_000_000)
+        });
+        nanos
+    }
+
     /// The factor by which the device is slower now.
     fn throttle<E>(&mut self, kernel: &mut Kernel<E>) -> u64 {
         let site = ChoiceSite::Throttle.of(self.node);
@@ -140,6 +155,8 @@ impl Device {
     }
 }
 
+const SLOW_SYNC: Chance = Chance::one_in(1, 3);
+const SLOW_SYNC_NANOS: Range<u64> = 20_000_000..60_000_000;
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 /// Limits the memory for slots. A larger queue depth would make no difference.
 const QUEUE_DEPTH_MAX: usize = 1 << 16;

@@ -75,7 +75,7 @@ pub(crate) struct Disks {
     /// The model of the disks that are added.
     pub(crate) model: DiskModel,
     /// Whether their new files take the inode numbers of removed ones.
-    pub(crate) reuses_inodes: bool,
+    reuses_inodes: bool,
     volumes: BTreeMap<NodeId, crash::shared::Volume>,
     /// Maximum number of further power cuts. A later crash kills only the process.
     pub(crate) power_cuts_left: Option<u32>,
@@ -164,6 +164,12 @@ impl Disks {
     /// No disks. Each node that is added gets a disk with this `configuration`.
     pub(crate) fn new(configuration: StorageConfiguration) -> Self {
         Self { configuration, ..Self::default() }
+    }
+
+    /// Sets whether new files get the inode numbers of those that are removed from now on.
+    pub(crate) fn reuse_inodes(&mut self, are_reused: bool) {
+        self.reuses_inodes = are_reused;
+        self.nodes.iter_mut().for_each(|disk| disk.tree.numbers.are_reused = are_reused);
     }
 
     /// Limits the corruption from now on.

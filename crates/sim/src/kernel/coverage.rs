@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 /// The features of one run. Each is a hash.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Coverage {
     /// For each feature, the number of decisions before the run first reached it.
     pub(crate) reached: BTreeMap<u64, u64>,

@@ -10,7 +10,7 @@ use crate::kernel::triggers::Risk;
 use crate::kernel::{Kernel, NodeId};
 
 /// The work of a run while faults acted.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Work {
     /// The number of calls of [`mark_progress`](crate::mark_progress), by name.
     pub(crate) marks: BTreeMap<String, u64>,
@@ -47,6 +47,9 @@ pub(crate) struct Progress {
     pub(crate) waker: Option<Waker>,
     /// Whether a server went down in its first start, after it had changed its disk.
     pub(crate) has_first_start_crash: bool,
+    /// Whether the run takes each chance to catch an early confirmation, because it has few. Some syncs are then slow,
+    /// and data counts as unsynced until its own sync has ended.
+    pub(crate) is_eager: bool,
 }
 
 #[derive(Debug)]
@@ -63,6 +66,7 @@ struct Server {
     has_changed_disk: bool,
     /// Whether a write has begun since the last sync of any file ended.
     has_unsynced_write: bool,
+    syncs_in_flight: u32,
     /// The time of the last answer or mark.
     confirmed_at: Option<SimTime>,
     /// Number of attempts of other members to connect to it.
@@ -128,6 +132,7 @@ impl Progress {
         self.work.up = self.work.up.saturating_add(server.up_time(self.since, now));
         server.has_started = !is_in_first_start;
         server.booted_at = None;
+        server.syncs_in_flight = 0;
     }
 
     /// Handles the start of a call that changes the disk. Returns the risk of a power cut now, if there is one.
@@ -135,6 +140,7 @@ impl Progress {
         let server = server_mut(&mut self.members, node)?;
         server.has_changed_disk = true;
         server.has_unsynced_write |= operation == DiskOperation::Write;
+        server.syncs_in_flight += u32::from(operation == DiskOperation::Sync);
         self.work.syncs += u64::from(matches!(operation, DiskOperation::Sync | DiskOperation::SyncDir));
         match operation {
             // The answer has overtaken the write.
@@ -147,6 +153,7 @@ impl Progress {
     pub(crate) fn sync_ended(&mut self, node: NodeId) {
         if let Some(server) = server_mut(&mut self.members, node) {
             server.has_unsynced_write = false;
+            server.syncs_in_flight = server.syncs_in_flight.saturating_sub(1);
         }
     }
 
@@ -191,7 +198,7 @@ impl Progress {
                 server.has_started = true;
                 self.work.answers += 1;
                 self.last_answerer = Some(from);
-                return server.confirm(now);
+                return server.confirm(now, self.is_eager);
             }
             _ => {}
         }
@@ -223,7 +230,8 @@ impl<E> Kernel<E> {
         let waker = progress.waker.take();
         self.wake(waker);
         if let Some(node) = self.node
-            && server_mut(&mut self.progress.members, node).is_some_and(|server| server.confirm(self.now))
+            && server_mut(&mut self.progress.members, node)
+                .is_some_and(|server| server.confirm(self.now, self.progress.is_eager))
         {
             self.data_at_risk(node, Risk::Confirmation);
         }
@@ -233,9 +241,9 @@ impl<E> Kernel<E> {
 
 impl Server {
     /// Handles an answer or a mark. Returns whether the server has an unsynced write.
-    const fn confirm(&mut self, now: SimTime) -> bool {
+    const fn confirm(&mut self, now: SimTime, is_eager: bool) -> bool {
         self.confirmed_at = Some(now);
-        self.has_unsynced_write
+        self.has_unsynced_write || (is_eager && self.syncs_in_flight > 0)
     }
 
     /// The part of the current boot that lies between `since` and `now`.

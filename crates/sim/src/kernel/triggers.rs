@@ -214,8 +214,14 @@ impl<E> Kernel<E> {
     #[inline]
     pub(crate) fn data_at_risk(&mut self, node: NodeId, risk: Risk) {
         if self.triggers.arming == Arming::Unsynced(risk) {
-            self.fire(0, Fired { source: Source::Unsynced(risk), node, peer: None }, UNSYNCED_RARITY);
+            let one_in = if self.wants_slow_sync() { 1 } else { UNSYNCED_RARITY };
+            self.fire(0, Fired { source: Source::Unsynced(risk), node, peer: None }, one_in);
         }
+    }
+
+    /// Whether an [eager](super::progress::Progress::is_eager) run waits for a confirmation that overtakes its sync.
+    pub(crate) fn wants_slow_sync(&self) -> bool {
+        self.progress.is_eager && self.triggers.arming == Arming::Unsynced(Risk::Confirmation)
     }
 
     fn trigger(&mut self, class: u64, fired: Fired) {

@@ -130,6 +130,19 @@ impl Network {
         }
     }
 
+    /// Replaces the configuration of a network that has had no faults, and starts the new ones.
+    pub(crate) fn reconfigure<E: From<NetDue>>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        configuration: &NetworkConfiguration,
+        faults: &NetworkFaults,
+        limits: &NetworkLimits,
+    ) {
+        self.settings = Settings::new(configuration, faults, limits);
+        self.is_undisturbed &= !self.settings.chaos.is_on;
+        self.start_faults(kernel);
+    }
+
     /// Handles a scheduled event that is due.
     pub(crate) fn handle_due<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, due: NetDue) {
         match due {

@@ -78,6 +78,14 @@ pub struct ChoiceKey {
     pub number: u32,
 }
 
+impl ChoiceKey {
+    /// Whether the decision can be made outside of the world.
+    pub(crate) fn is_setup(&self) -> bool {
+        self.family == ChoiceFamily::Setup
+            || (self.family == ChoiceFamily::Test && self.place < FIRST_SDK_SITE)
+    }
+}
+
 /// The random decisions of a run whose outcome was not the default one, each with its outcome. [`ChoiceFamily`] lists
 /// the default outcomes.
 pub type Tape = BTreeMap<ChoiceKey, u64>;
@@ -100,6 +108,12 @@ pub(crate) fn last_branch(tape: &Tape) -> Option<u32> {
 /// The first key of a code site. The keys of code sites follow all others.
 pub(crate) const fn code_key(site: u32) -> ChoiceKey {
     ChoiceKey { family: ChoiceFamily::Code, place: site, number: 0 }
+}
+
+fn code_sites_of(tape: &Tape) -> Vec<u32> {
+    let mut sites: Vec<u32> = tape.range(code_key(0)..).map(|(key, _)| key.place).collect();
+    sites.dedup();
+    sites
 }
 
 /// A probability as a fraction of 2^32, so that decisions need no floating point.
@@ -200,6 +214,41 @@ impl Choices {
         } else {
             Self::from_source(seed, Source::Taped(tape))
         }
+    }
+
+    /// Takes all further decisions from `next`. Muted and stopped families stay so.
+    pub(crate) fn continue_as(&mut self, next: Self) {
+        *self = Self { muted: self.muted, stopped: self.stopped, ..next };
+    }
+
+    /// Whether decisions come from a tape, and that has a fault of a node in this section.
+    pub(crate) fn has_taped_fault(&self, section: u64) -> bool {
+        let is_fault = |key: &ChoiceKey| {
+            key.family == ChoiceFamily::Node && u64::from(key.number / SECTION_DECISIONS) == section
+        };
+        matches!(&self.source, Source::Taped(tape) if tape.keys().any(is_fault))
+    }
+
+    /// Whether decisions come from a tape, and `other` would have given the same run so far.
+    pub(crate) fn has_same_past(&self, other: &Tape) -> bool {
+        let Source::Taped(tape) = &self.source else { return false };
+        let is_past = |(key, _): &(&ChoiceKey, &u64)| {
+            let site = match key.family {
+                ChoiceFamily::Code => self.code_sites.get(&key.place),
+                family => self.sites[family as usize].get(key.place),
+            };
+            key.is_setup() || site.is_some_and(|site| u64::from(key.number) < site.next_number)
+        };
+        // Programs learn their code sites when faults begin.
+        !is_branched(other)
+            && code_sites_of(other) == code_sites_of(tape)
+            && other.iter().filter(is_past).eq(tape.iter().filter(is_past))
+    }
+
+    /// `tape` must have [the same past](Self::has_same_past).
+    pub(crate) fn replace_tape(&mut self, tape: Tape) {
+        debug_assert!(self.has_same_past(&tape), "a new tape must not change earlier decisions");
+        self.source = Source::Taped(tape);
     }
 
     /// Ignores the branches of the tape. A branch shares its setup with the run that it branches from.
@@ -306,10 +355,7 @@ impl Choices {
 
     /// The code sites that can have another outcome than the default one.
     pub(crate) fn code_sites(&self) -> Vec<u32> {
-        let tape = if let Source::Taped(tape) = &self.source { tape } else { &self.branches };
-        let mut sites: Vec<u32> = tape.range(code_key(0)..).map(|(key, _)| key.place).collect();
-        sites.dedup();
-        sites
+        code_sites_of(if let Source::Taped(tape) = &self.source { tape } else { &self.branches })
     }
 
     /// Decides about a hit of a code site. If the hit is drawn, `outcome` gets a random number.
@@ -489,6 +535,26 @@ mod tests {
             assert_ne!(branch[start..start + 4], parent[start..start + 4]);
             assert_eq!(some_choices(&mut Choices::taped(11, recorded.tape())), branch);
             parent = branch;
+        }
+    }
+
+    #[test]
+    fn a_tape_can_change_only_the_decisions_that_are_still_to_come() {
+        let key = |family, place, number| super::ChoiceKey { family, place, number };
+        let tape = super::Tape::from([(key(ChoiceFamily::Disk, 1, 0), 1)]);
+        let mut choices = Choices::taped(3, tape.clone());
+        assert_eq!([0; 2].map(|_| choices.pick(ChoiceFamily::Disk, 1, 9)), [1, 0]);
+        assert!(!choices.has_same_past(&super::Tape::new()));
+        for (added, is_same) in [
+            (key(ChoiceFamily::Disk, 1, 1), false),
+            (key(ChoiceFamily::Disk, 1, 2), true),
+            (key(ChoiceFamily::Disk, 2, 0), true),
+            (key(ChoiceFamily::Setup, 9, 0), false),
+            (super::code_key(7), false),
+            (super::branch_key(50), false),
+        ] {
+            let longer = tape.clone().into_iter().chain([(added, 5)]).collect();
+            assert_eq!(choices.has_same_past(&longer), is_same, "{added:?}");
         }
     }
 

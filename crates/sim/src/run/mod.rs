@@ -317,12 +317,15 @@ const RULE: &str = "rule for messages";
 const TIME_LIMIT: Duration = Duration::from_secs(600);
 const EVENTS_MAX: u64 = 100_000_000;
 
+pub(crate) mod branch;
 mod cpu_time;
 pub(crate) mod fresh_thread;
 pub(crate) mod inference;
 pub(crate) mod inspection;
 pub(crate) mod listener;
+pub(crate) mod outline;
 pub(crate) mod phases;
 pub(crate) mod request;
+mod selection;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,6 @@
 //! The phases of a run: faults act, faults are healed and clients finish, then the final checks run.
 
-use std::cell::RefCell;
-use std::ops::Range;
+use std::cell::{Ref, RefCell};
 use std::panic::resume_unwind;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
@@ -15,28 +14,26 @@ use crate::failure::Failure;
 use crate::failure::panic_hook::quiet;
 use crate::kernel::triggers::Rarities;
 use crate::providers::SimTimeProvider;
-use crate::random::choice::{ChoiceFamily, Choices};
+use crate::random::choice::ChoiceFamily;
 use crate::run::RunPlan;
 use crate::run::RunReport;
+use crate::run::branch::{Branch, Course};
 use crate::run::contained;
 use crate::run::inspection::Inspection;
-use crate::run::request::{OLDER_MODEL, Outcome, Request, WITHOUT_FAULTS};
+use crate::run::request::{OLDER_MODEL, Outcome, Request};
 use crate::run::run_one_then;
+use crate::run::selection::{Selection, Selector, setup_choices};
 use crate::scenario::Finishers;
-use crate::scenario::attrition::Limits;
-use crate::scenario::bursts::Bursts;
 use crate::scenario::cluster::{Cluster, Ending, FaultStop, with_causes};
 use crate::scenario::crash_point::{CrashPoint, RECOVERY_TIME};
 use crate::scenario::date::Date;
-use crate::scenario::event_faults::EventFaults;
 use crate::scenario::fault_injector::FaultContext;
-use crate::scenario::fault_plan::{Chaos, Faults, Parts};
+use crate::scenario::fault_plan::{Chaos, Parts};
 use crate::scenario::race::{Either, race};
 use crate::scenario::setup;
-use crate::scenario::supervisor::Uptimes;
+use crate::scenario::supervisor::{Supervisor, Uptimes};
 use crate::scenario::version::Version;
 use crate::scenario::{Auditor, EndCheck, EndRule, Injector, Name, Test};
-use crate::world::nodes::code_sites::CodeSites;
 use crate::world::registry::make_current;
 use crate::world::timers::TimeChaos;
 use crate::world::{SimJoinHandle, SimWorld, WorldConfig, enter};
@@ -57,40 +54,29 @@ pub(crate) fn run_inspected(
     request: &Request,
     mut reference: Option<Uptimes>,
 ) -> Outcome {
-    let tape = request.tape.as_ref().or(request.setup.as_ref()).cloned();
-    let mut test = Test::new(Choices::of(request.seed, tape, request.keeps_tape).without_branches());
+    let first = &request.of_start();
+    let mut test = Test::new(setup_choices(first));
     let _quiet = quiet();
     test.is_baseline = request.is_baseline;
     let mut inspection = None;
     let defined = contained(|| inspection = define(&mut test));
-    // Plans of faults run even if the test sets no chaos.
-    let mut chaos = test.chaos.clone().or_else(|| (!test.injectors.is_empty()).then(Chaos::quiet));
     let has_plans = !test.injectors.is_empty();
-    let is_whole_without_faults =
-        test.supervisor.is_some() && test.choices.given(ChoiceFamily::Setup, WITHOUT_FAULTS) == 1;
-    let has_faults = !request.is_baseline && !is_whole_without_faults;
-    if !has_faults {
-        reference = Some(Uptimes::default());
-        chaos = chaos.as_ref().map(Chaos::baseline);
-        test.injectors.clear();
-    }
     let hash = xxhash_rust::xxh3::xxh3_64(test.description.as_bytes());
     let (version, date) = version_and_date(&test, request, hash);
     let config = version.config(hash, date);
     let fixed_date = test.date;
     // Lines of the first version that were shrunk by the second have its decisions.
     let version = if request.tape.is_some() { version.max(Version::V2) } else { version };
-    let parts = parts_of(&test);
-    let faults = chaos.clone().unwrap_or_else(Chaos::quiet).resolve(&mut test.choices, version, parts);
-    let families_on = faults.families();
-    let crash_point = CrashPoint::given(&mut test.choices);
-    let setup_tape = test.choices.used_tape();
-
-    let duration = chaos.as_ref().map(Chaos::duration);
-    let mut plan = run_plan(request, &faults, &test, is_whole_without_faults);
+    let selector = selector_of(&test, version);
+    let course = Course::new(request, selector.select(&mut test.choices, first));
+    if !course.selection.borrow().has_faults {
+        reference = Some(Uptimes::default());
+        test.injectors.clear();
+    }
+    let mut plan = run_plan(first, &course.selection.borrow(), &test, &selector);
     plan.stop_at_time = inspection.as_ref().and_then(|inspection| inspection.at);
-    plan.time_limit = time_limit(&test, duration, &crash_point);
-    let checks = Rc::new(RefCell::new(Checks::new(faults.buggify)));
+    let checks =
+        Rc::new(RefCell::new(Checks::new(std::mem::take(&mut course.selection.borrow_mut().faults.buggify))));
     let wants_events = wants_events(&test);
     let has_other_checks = test.has_checks_beside_supervisor();
     let mut watch = Watch {
@@ -109,30 +95,24 @@ pub(crate) fn run_inspected(
             // The message names the line in the test. A new panic would add this line.
             resume_unwind(Box::new(format!("the test's definition panicked: {message}")));
         }
-        configure_core(world, &test, chaos.as_ref(), request, (version, date));
+        configure_core(world, &test, &course, first, (version, date));
         let ready = prepare_members(world, &mut test);
         connect_observers(world, &test, request, reference);
+        prepare_branch(world, &mut test, &course, selector, config);
         let judges_servers = test.judges_servers && version >= Version::V3;
         let cluster =
             Cluster::new(world, std::mem::take(&mut test.members), test.state.clone(), judges_servers);
         test.volumes.iter().for_each(|name| world.add_volume(name));
-        inspected.replace(inspection.map(|inspection| (inspection, cluster.clone(), faults.storage.clone())));
+        inspected.replace(inspection.map(|inspection| (inspection, cluster.clone())));
         let phases = Phases {
             fault_stop: FaultStop::new(world, &cluster),
             awaits_setup_complete: test.awaits_setup_complete,
             is_inspected: inspected.borrow().is_some(),
             cluster,
-            duration,
+            course: Rc::clone(&course),
+            supervisor: test.supervisor,
             ready,
-            is_early: faults.is_early,
-            has_faults,
             is_baseline: request.is_baseline,
-            bursts: faults.bursts,
-            attrition: faults.attrition,
-            events: faults.events,
-            latency: faults.latency,
-            crash_point,
-            storage: faults.storage,
             injectors: test.injectors,
             plans: Vec::new(),
             auditors: test.auditors,
@@ -144,29 +124,35 @@ pub(crate) fn run_inspected(
         };
         world.spawn(None, "test", phases.run())
     };
-    let mut report = run_one_then(&plan, setup, &mut |world| watch.look(world), |world, main| {
+    let report = run_one_then(&plan, setup, &mut |world| watch.look(world), |world, main| {
         summary = supervisor.as_ref().map(|it| it.summary(&world.shared.core.borrow(), has_other_checks));
         let is_void = summary.as_ref().is_some_and(|summary| summary.needs_reference);
-        if let Some((inspection, cluster, storage)) = inspected.take().filter(|_| !is_void) {
+        if let Some((inspection, cluster)) = inspected.take().filter(|_| !is_void) {
             main.abort();
-            end_faults(world, &storage);
+            end_faults(world, &course.selection.borrow().faults.storage);
             inspection.run(world, &cluster);
         }
     });
     drop(scope);
-    report.tape.extend(setup_tape);
-    // A crash point and a plan of faults are crashes that the test has asked for.
-    report.has_first_start_crash &=
-        crash_point.call == 0 && chaos.as_ref().is_some_and(Chaos::hits_first_start);
-    let chaos = chaos.map(|chaos| (chaos.kind(), chaos.duration()));
     let caveat = caveat(&report, version, date, fixed_date);
-    Outcome { caveat, chaos, has_plans, summary, ..finish(report, checks, config, families_on, watch) }
+    Outcome { caveat, has_plans, summary, ..finish(report, checks, config, &course, watch) }
+}
+
+fn selector_of(test: &Test, version: Version) -> Selector {
+    Selector {
+        // Plans of faults run even if the test sets no chaos.
+        chaos: test.chaos.clone().or_else(|| (!test.injectors.is_empty()).then(Chaos::quiet)),
+        version,
+        parts: parts_of(test),
+        is_supervised: test.supervisor.is_some(),
+    }
 }
 
 fn parts_of(test: &Test) -> Parts {
     Parts {
         has_servers: test.members.iter().any(|member| member.peer.role == Role::Server),
         has_setup: !test.setups.is_empty() && !test.awaits_setup_complete,
+        is_short: false,
     }
 }
 
@@ -187,31 +173,41 @@ fn version_and_date(test: &Test, request: &Request, hash: u64) -> (Version, Date
     (version, if test.has_containers { date.unwrap_or_else(Date::tomorrow) } else { Date::FIXED })
 }
 
-/// `chaos` is that of this run, which can differ from the test's.
+/// `request` is that of the start.
 fn configure_core(
     world: &SimWorld,
     test: &Test,
-    chaos: Option<&Chaos>,
+    course: &Course,
     request: &Request,
     (version, date): (Version, Date),
 ) {
-    let site_faults = chaos.map(Chaos::site_faults).unwrap_or_default();
     enter(world.shared.id, |core| {
         core.has_chaos = test.chaos.is_some();
-        core.chaos_time = chaos.map(Chaos::duration);
         core.disks.power_cuts_left = test.power_cuts_max;
         core.programs.is_legacy = version < Version::V3;
-        core.programs.sites = CodeSites::new(request.seed, site_faults, request.is_survey);
         core.kernel.epoch = SystemTime::UNIX_EPOCH + date.since_1970();
-        if test.has_containers && version >= Version::V4 {
-            core.use_containers();
-        }
         core.disks.model =
             request.disk_model.unwrap_or(if test.has_ext4 { DiskModel::Ext4 } else { DiskModel::Posix });
-        if request.disk_salt != 0 {
-            core.kernel.choices.redraw(ChoiceFamily::Disk, request.disk_salt);
-        }
+        course.selection.borrow().configure(core, request, has_containers(test, version));
+        core.programs.sites.is_undecided = course.is_in_shared_start.get();
     });
+}
+
+fn has_containers(test: &Test, version: Version) -> bool {
+    test.has_containers && version >= Version::V4
+}
+
+/// Gives the supervisor the length of the run, or the work at the end of its shared start.
+fn prepare_branch(world: &SimWorld, test: &mut Test, course: &Rc<Course>, selector: Selector, config: u64) {
+    let Some(supervisor) = test.supervisor.clone() else { return };
+    supervisor.set_length(course.selection.borrow().length);
+    if course.is_in_shared_start.get() {
+        let has_containers = has_containers(test, selector.version);
+        let branch =
+            Branch { world: world.downgrade(), selector, redraw: test.redraw.take(), config, has_containers };
+        let course = Rc::clone(course);
+        supervisor.set_branch(move |supervisor| course.branch(branch, supervisor));
+    }
 }
 
 fn connect_observers(world: &SimWorld, test: &Test, request: &Request, reference: Option<Uptimes>) {
@@ -247,18 +243,15 @@ fn time_limit(test: &Test, chaos_time: Option<Duration>, crash_point: &CrashPoin
         .saturating_add(recovery)
 }
 
-fn run_plan(request: &Request, faults: &Faults, test: &Test, has_plain_answers: bool) -> RunPlan {
-    let mut config = faults.configure(WorldConfig::new(request.seed));
-    // A system that starts with the plain answers of Linux has a bug, if it fails with others.
-    config.defaulted = if has_plain_answers { &[ChoiceFamily::Setup] } else { request.defaulted };
-    config.tape.clone_from(&request.tape);
-    // Only decisions that are kept can be defaulted.
-    config.keeps_tape = request.keeps_tape || has_plain_answers;
+fn run_plan(request: &Request, selection: &Selection, test: &Test, selector: &Selector) -> RunPlan {
+    let config = selection.world_config(request).keep(request.keep.clone());
+    let duration = selector.chaos.as_ref().map(Chaos::duration);
     RunPlan {
+        time_limit: time_limit(test, duration, &selection.crash_point),
         keeps_disks: request.keeps_disks,
         stop_at_event: request.until_event,
         is_watched: !test.invariants.is_empty() || request.until_event.is_some(),
-        ..RunPlan::new(WorldConfig { wants_events: wants_events(test), ..config.keep(request.keep.clone()) })
+        ..RunPlan::new(WorldConfig { wants_events: wants_events(test), ..config })
     }
 }
 
@@ -267,30 +260,34 @@ fn wants_events(test: &Test) -> bool {
     test.invariants.iter().any(|invariant| invariant.wants_events())
 }
 
-pub(crate) fn finish(
-    report: RunReport,
+fn finish(
+    mut report: RunReport,
     checks: Rc<RefCell<Checks>>,
     config: u64,
-    families_on: Vec<crate::kernel::fault_log::FaultFamily>,
+    course: &Course,
     watch: Watch,
 ) -> Outcome {
     let checks =
         Rc::into_inner(checks).expect("the checks must have no other owner after the run").into_inner();
+    let Selection { chaos, families_on, crash_point, setup_tape, length, .. } = &*course.selection.borrow();
+    report.seed = course.request.borrow().seed;
+    report.tape.extend(setup_tape);
+    if course.is_in_shared_start.get() {
+        // No tape has the decisions of a shared start.
+        report.tape.clear();
+    }
+    // A crash point and a plan of faults are crashes that the test has asked for.
+    report.has_first_start_crash &=
+        crash_point.call == 0 && chaos.as_ref().is_some_and(Chaos::hits_first_start);
     let Watch { nodes, dump, state, .. } = watch;
-    let states = state.get_all_states();
     Outcome {
-        report,
-        checks,
-        config,
-        families_on,
-        chaos: None,
-        has_plans: false,
-        caveat: None,
+        families_on: families_on.clone(),
+        chaos: chaos.as_ref().map(|chaos| (chaos.kind(), chaos.duration())),
+        length: *length,
         nodes,
         dump,
-        states,
-        notes: Vec::new(),
-        summary: None,
+        states: state.get_all_states(),
+        ..Outcome::new(report, checks, config)
     }
 }
 
@@ -322,22 +319,14 @@ struct Phases {
     cluster: Cluster,
     fault_stop: FaultStop,
     awaits_setup_complete: bool,
-    duration: Option<Duration>,
+    course: Rc<Course>,
+    supervisor: Option<Supervisor>,
     /// The signal that the test's setup has ended, if it has one.
     ready: Option<Shutdown>,
-    /// Whether faults begin without that signal.
-    is_early: bool,
-    has_faults: bool,
     /// See [`Request::is_baseline`].
     is_baseline: bool,
     /// Whether the servers stay up after the last check.
     is_inspected: bool,
-    bursts: Option<Bursts>,
-    attrition: Option<Limits>,
-    events: Option<EventFaults>,
-    latency: Option<Range<Duration>>,
-    crash_point: CrashPoint,
-    storage: StorageConfiguration,
     injectors: Vec<(Name, Injector)>,
     /// Tasks of the injectors.
     plans: Vec<SimJoinHandle<()>>,
@@ -351,7 +340,8 @@ struct Phases {
 
 impl Phases {
     async fn run(mut self) -> Result<Option<Ending>, String> {
-        let crash = self.cluster.world().and_then(|world| self.crash_point.start(&world, &self.cluster));
+        let crash_point = self.selection().crash_point;
+        let crash = self.cluster.world().and_then(|world| crash_point.start(&world, &self.cluster));
         self.start().await;
         let have_ended = self.safety().await;
         self.count_work();
@@ -362,29 +352,39 @@ impl Phases {
         if !have_ended {
             self.liveness().await;
         }
-        if self.duration.is_none() {
+        if self.duration().is_none() {
             self.count_work();
         }
-        self.crash_point.finish(&self.cluster, crash).await;
+        crash_point.finish(&self.cluster, crash).await;
         self.tear_down().await?;
         self.audit().await?;
         self.check();
-        Ok((!self.is_inspected).then(|| self.cluster.end_test()))
+        let has_ending = !self.is_inspected && !self.supervisor.as_ref().is_some_and(Supervisor::ends_early);
+        Ok(has_ending.then(|| self.cluster.end_test()))
+    }
+
+    /// It can change during the setup.
+    fn selection(&self) -> Ref<'_, Selection> {
+        self.course.selection.borrow()
+    }
+
+    fn duration(&self) -> Option<Duration> {
+        self.selection().duration()
     }
 
     /// Starts the members. If faults wait for the test's setup, holds them back until it has ended.
     async fn start(&self) {
         let Some(world) = self.cluster.world() else { return };
-        if !self.has_faults {
-            end_faults(&world, &self.storage);
+        if !self.selection().has_faults {
+            end_faults(&world, &self.selection().faults.storage);
         }
         self.cluster.start_all(Role::Server);
         self.cluster.start_all(Role::Client);
         let has_setup = self.ready.is_some() || self.awaits_setup_complete;
         enter(world.shared.id, |core| {
-            core.programs.sdk.has_faults_from_start = self.duration.is_some() && !has_setup;
+            core.programs.sdk.has_faults_from_start = self.duration().is_some() && !has_setup;
         });
-        if !has_setup || self.is_early {
+        if !has_setup || self.selection().faults.is_early {
             return;
         }
         let (id, time) = (world.shared.id, SimTimeProvider::new(&world));
@@ -400,6 +400,10 @@ impl Phases {
                 "the system is not ready after {limit:?} without faults{cause}; these tasks are there:\n{dump}"
             );
             world.fail(Failure::Check { name: SETUP.to_owned(), message });
+        }
+        let quiet_time = self.selection().quiet_time;
+        if !quiet_time.is_zero() {
+            time.sleep(quiet_time).await;
         }
         enter(id, |core| {
             core.kernel.choices.mute(&[]);
@@ -423,21 +427,10 @@ impl Phases {
 
     /// Runs the workload while faults act. Returns whether it completed.
     async fn safety(&mut self) -> bool {
-        let Some(duration) = self.duration else { return false };
+        let Some(duration) = self.duration() else { return false };
         let Some(world) = self.cluster.world() else { return false };
         enter(world.shared.id, |core| core.programs.sites.are_active = true);
-        if let Some(bursts) = self.bursts.take() {
-            bursts.start(&world, &self.cluster);
-        }
-        if let Some(limits) = &self.attrition {
-            limits.start_attrition(&world, &self.cluster);
-        }
-        if let Some(events) = self.events.take() {
-            events.start(&world, &self.cluster);
-        }
-        if let Some(latency) = self.latency.take() {
-            self.fault_stop.slow_down(&world, latency);
-        }
+        self.start_faults(&world);
         for (name, injector) in self.injectors.drain(..) {
             let injected = injector(FaultContext::new(self.cluster.clone()));
             let weak = world.downgrade();
@@ -451,6 +444,23 @@ impl Phases {
         }
         drop(world);
         self.work_ends_within(duration).await
+    }
+
+    fn start_faults(&self, world: &SimWorld) {
+        let faults = &mut self.course.selection.borrow_mut().faults;
+        if let Some(bursts) = faults.bursts.take() {
+            let (course, weak) = (Rc::clone(&self.course), world.downgrade());
+            bursts.start(world, &self.cluster, Box::new(move |section| course.begin_burst(weak, section)));
+        }
+        if let Some(limits) = &faults.attrition {
+            limits.start_attrition(world, &self.cluster);
+        }
+        if let Some(events) = faults.events.take() {
+            events.start(world, &self.cluster);
+        }
+        if let Some(latency) = faults.latency.take() {
+            self.fault_stop.slow_down(world, latency);
+        }
     }
 
     async fn work_ends_within(&self, limit: Duration) -> bool {
@@ -486,8 +496,8 @@ impl Phases {
     /// Heals all faults. Aborts the plans of faults if they do not end shortly after.
     fn heal(&mut self) {
         let Some(world) = self.cluster.world() else { return };
-        end_faults(&world, &self.storage);
-        if self.duration.is_some() {
+        end_faults(&world, &self.selection().faults.storage);
+        if self.duration().is_some() {
             let kernel = &mut world.shared.core.borrow_mut().kernel;
             kernel.coverage.healed_at = Some(kernel.choices.made());
         }

@@ -1,6 +1,7 @@
 //! The interface between a campaign and the system that it runs.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -13,7 +14,9 @@ use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
 use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape, branch_key};
 use crate::run::RunReport;
+use crate::run::branch::Snapshotter;
 use crate::run::listener::Listener;
+use crate::run::outline::Outline;
 use crate::scenario::fault_plan::ChaosKind;
 use crate::scenario::supervisor::summary::Summary;
 
@@ -36,6 +39,7 @@ pub(crate) struct Request {
     pub(crate) seed: u64,
     /// The configuration of the replay line that selects this run: see [`Version`](crate::scenario::version::Version).
     pub(crate) config: Option<u64>,
+    pub(crate) outline: Outline,
     /// The decisions. If `None`, they are drawn from the seed.
     pub(crate) tape: Option<Tape>,
     /// The decisions of the setup, which happen before the world exists. The others are drawn.
@@ -60,6 +64,10 @@ pub(crate) struct Request {
     pub(crate) until_event: Option<u64>,
     /// Gets the output, if events are kept.
     pub(crate) listener: Option<Listener>,
+    /// Whether the run must begin at its start.
+    pub(crate) forbids_snapshot: bool,
+    /// Set in the process of a worker.
+    pub(crate) snapshotter: Option<Arc<dyn Snapshotter>>,
 }
 
 impl Request {
@@ -68,6 +76,7 @@ impl Request {
         Self {
             seed,
             config: None,
+            outline: Outline { start: None, length: None },
             tape: None,
             setup: None,
             defaulted: &[],
@@ -80,6 +89,8 @@ impl Request {
             keep: Keep::Hash,
             until_event: None,
             listener: None,
+            forbids_snapshot: false,
+            snapshotter: None,
         }
     }
 
@@ -108,6 +119,8 @@ pub(crate) struct Outcome {
     pub(crate) families_on: Vec<FaultFamily>,
     /// The kind of the chaos and its duration, if the test has faults.
     pub(crate) chaos: Option<(ChaosKind, Duration)>,
+    /// The time of the workload, if the run is short.
+    pub(crate) length: Option<Duration>,
     /// Whether the test has plans of faults.
     pub(crate) has_plans: bool,
     /// Names of the nodes, by number.
@@ -120,9 +133,40 @@ pub(crate) struct Outcome {
     pub(crate) notes: Vec<String>,
     /// The facts of the supervisor, if the test has one.
     pub(crate) summary: Option<Summary>,
+    pub(crate) source: Source,
+}
+
+/// The way in which an outcome was made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// The run began at its start, or such a run has confirmed the outcome.
+    WholeRun,
+    Snapshot,
+    /// Like `WholeRun`, but the same run from a snapshot has differed.
+    RefutedSnapshot,
 }
 
 impl Outcome {
+    /// The outcome of a run without faults, names and published state.
+    pub(crate) const fn new(report: RunReport, checks: Checks, config: u64) -> Self {
+        Self {
+            report,
+            checks,
+            config,
+            caveat: None,
+            families_on: Vec::new(),
+            chaos: None,
+            length: None,
+            has_plans: false,
+            nodes: Vec::new(),
+            dump: None,
+            states: BTreeMap::new(),
+            notes: Vec::new(),
+            summary: None,
+            source: Source::WholeRun,
+        }
+    }
+
     /// The first failure.
     pub(crate) fn failure(&self) -> Option<&Failure> {
         self.report.failures.first()

@@ -45,7 +45,7 @@ pub struct Chaos {
     has_process_kills: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum ChaosKind {
     /// Only the faults that the test names.
     Given,
@@ -283,16 +283,17 @@ impl Chaos {
                 && !self.spares_first_start
                 && choices.happens(ChoiceFamily::Setup, EARLY, Chance::one_in(1, 8));
             if parts.has_servers {
-                faults.bursts = self.bursts(choices, &mut faults);
+                faults.bursts = self.bursts(choices, &mut faults, parts);
             }
         }
         faults
     }
 
     /// Moves faults from `dense` into bursts, unless the run stays dense. Faults that the test has set are not moved.
-    fn bursts(&self, choices: &mut Choices, dense: &mut Faults) -> Option<Bursts> {
+    fn bursts(&self, choices: &mut Choices, dense: &mut Faults, parts: Parts) -> Option<Bursts> {
         let is_datacenter = self.kind == ChaosKind::Datacenter;
         let pace = Pace::draw(choices, self.duration, is_datacenter, dense.is_early)?;
+        let pace = if parts.is_short { pace.for_short_run() } else { pace };
         let stays_slow =
             !pace.is_sparse() && choices.happens(ChoiceFamily::Setup, STAYS_SLOW, Chance::one_in(1, 2));
         Some(Bursts {
@@ -302,6 +303,9 @@ impl Chaos {
             attrition: dense.attrition.take_if(|limits| limits.attrition.every == Attrition::default().every),
             events: dense.events.take(),
             outages: self.outages().filter(|_| is_datacenter),
+            is_eager: parts.is_short
+                && self.storage.is_none()
+                && !self.without.contains(&FaultFamily::DiskStall),
         })
     }
 
@@ -374,6 +378,8 @@ impl fmt::Debug for Chaos {
 pub(crate) struct Parts {
     pub(crate) has_servers: bool,
     pub(crate) has_setup: bool,
+    /// Whether the duration is only a part of the one that the test has set.
+    pub(crate) is_short: bool,
 }
 
 /// The faults of one run.
@@ -450,7 +456,7 @@ mod tests {
                 .resolve(
                     &mut Choices::drawn(seed),
                     Version::CURRENT,
-                    Parts { has_servers: true, has_setup: false },
+                    Parts { has_servers: true, has_setup: false, is_short: false },
                 )
                 .families();
             assert!(families.iter().all(|family| of_nodes.contains(family)), "{families:?}");

@@ -72,6 +72,8 @@ pub struct Test {
     pub(crate) awaits_setup_complete: bool,
     pub(crate) is_baseline: bool,
     pub(crate) supervisor: Option<Supervisor>,
+    /// See [`Self::redraw_after_shared_start`].
+    pub(crate) redraw: Option<Redraw>,
     /// The names of the disks that members share.
     pub(crate) volumes: Vec<String>,
     pub(crate) power_cuts_max: Option<u32>,
@@ -101,6 +103,7 @@ pub(crate) struct Name {
     pub(crate) defined_at: &'static Location<'static>,
 }
 
+pub(crate) type Redraw = Box<dyn FnOnce(&mut Test)>;
 /// A plan of faults that the test defines.
 pub(crate) type Injector = Box<dyn FnOnce(FaultContext) -> ProcessFuture>;
 /// A check that acts as a client, after all clients have ended and faults are healed.
@@ -158,6 +161,7 @@ impl Test {
             awaits_setup_complete: false,
             is_baseline: false,
             supervisor: None,
+            redraw: None,
             volumes: Vec::new(),
             power_cuts_max: None,
             chaos: None,

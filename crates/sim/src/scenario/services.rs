@@ -43,6 +43,12 @@ impl Test {
         self.supervisor = Some(supervisor.clone());
     }
 
+    /// If the run has a shared start, calls `redraw` at [its end](Supervisor::end_shared_start). The picks of this test are
+    /// then the same in all runs with that start. `redraw` gets an empty test, whose picks belong to this run.
+    pub fn redraw_after_shared_start(&mut self, redraw: impl FnOnce(&mut Self) + 'static) {
+        self.redraw = Some(Box::new(redraw));
+    }
+
     /// Adds a disk that members share: see [`SimContext::volume`]. Reports show it as a node.
     pub fn add_volume(&mut self, name: String) {
         self.volumes.push(name);

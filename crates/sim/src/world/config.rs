@@ -3,6 +3,7 @@
 use crate::disk::{Disks, StorageConfiguration};
 use crate::failure::diagnostics::Diagnostics;
 use crate::kernel::Kernel;
+use crate::kernel::coverage::Coverage;
 use crate::kernel::fault_log::FaultLog;
 use crate::kernel::trace::{Keep, Trace};
 use crate::net::{Network, NetworkConfiguration, NetworkFaults, NetworkLimits};
@@ -162,6 +163,26 @@ impl WorldConfig {
             last_event: None,
             #[cfg(all(feature = "intercept", target_os = "linux"))]
             intercepted: crate::world::intercept::Calls::new(self.seed),
+        }
+    }
+}
+
+impl WorldState {
+    /// Goes on with the seed, the decisions and the faults of `config`. Decisions are counted from 0 again. The policy
+    /// of the schedule stays, because the queue of ready tasks depends on it.
+    pub(crate) fn reconfigure(&mut self, config: WorldConfig) {
+        let kernel = &mut self.kernel;
+        kernel.choices.continue_as(
+            Choices::of(config.seed, config.tape, config.keeps_tape).with_defaulted(config.defaulted),
+        );
+        kernel.coverage = Coverage::default();
+        self.seed = config.seed;
+        self.nodes.reseed(config.seed);
+        self.time_chaos = config.time_chaos;
+        self.network.reconfigure(kernel, &config.network, &config.network_faults, &config.network_limits);
+        self.clocks.reconfigure(kernel, config.clocks);
+        for (node, _) in self.nodes.iter() {
+            self.disks.configure(kernel, node, &config.storage);
         }
     }
 }

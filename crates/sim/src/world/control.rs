@@ -220,7 +220,7 @@ impl WorldState {
     pub(crate) fn use_containers(&mut self) {
         let choices = &mut self.kernel.choices;
         self.programs.directory_seed = Freedom::DirectoryOrder.pick(choices, 1 << 10);
-        self.disks.reuses_inodes = Freedom::InodeReuse.pick(choices, 2) == 1;
+        self.disks.reuse_inodes(Freedom::InodeReuse.pick(choices, 2) == 1);
         self.network.has_containers = true;
     }
 

@@ -46,6 +46,7 @@ pub(super) fn read(context: &Context, root: &Node) -> Result<Settings> {
             .or_default(node.optional("faults", |node| faults::read(context, root, node)))?
             .unwrap_or_default(),
         duration: context.or_default(node.optional("duration", |node| duration(node, 1)))?,
+        short_runs: context.or_default(node.optional("short_runs", Node::boolean))?,
         date: context.or_default(node.optional("date", date))?,
         disk: context.or_default(node.optional("disk", |node| node.choice(&DISKS)))?.unwrap_or_default(),
         ready: context.or_default(node.optional("ready", |node| node.choice(&READY)))?,

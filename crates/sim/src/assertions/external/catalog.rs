@@ -10,12 +10,12 @@ use crate::assertions::current;
 use crate::assertions::site::{Site, SiteKind};
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Key {
-    id: u64,
-    kind: SiteKind,
-    name: String,
-    file: String,
-    line: u32,
+pub(super) struct Key {
+    pub(super) id: u64,
+    pub(super) kind: SiteKind,
+    pub(super) name: String,
+    pub(super) file: String,
+    pub(super) line: u32,
 }
 
 /// Adds a check to the catalog of the run. Sites with the same `id` and kind are one check.
@@ -40,7 +40,7 @@ pub(super) fn declare(
     Ok(site)
 }
 
-fn intern(key: Key) -> &'static Site {
+pub(super) fn intern(key: Key) -> &'static Site {
     static SITES: Mutex<BTreeMap<&Key, &Site>> = Mutex::new(BTreeMap::new());
     let mut sites = SITES.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(site) = sites.get(&key) {

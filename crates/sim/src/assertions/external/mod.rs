@@ -5,6 +5,7 @@ mod catalog;
 mod guidance;
 mod json;
 mod own;
+pub(super) mod portable;
 
 use std::collections::BTreeMap;
 use std::future::Future;

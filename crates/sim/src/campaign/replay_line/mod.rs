@@ -9,6 +9,7 @@ use std::str::FromStr;
 
 use crate::campaign::replay_line::inputs::{Inputs, SEPARATOR};
 use crate::random::choice::{ChoiceFamily, ChoiceKey, FAMILIES, Tape};
+use crate::run::outline::Outline;
 use crate::run::request::Request;
 
 /// Identifies a run, so that it can be reproduced. A failed run prints it as text, the replay line, in one of these
@@ -96,7 +97,12 @@ impl Replay {
 
     /// The request for this run. It keeps only the hash.
     pub(crate) fn request(&self) -> Request {
-        Request { config: self.config, tape: self.tape.clone(), ..Request::of_seed(self.seed) }
+        let (outline, tape) = Outline::split(self.tape.clone());
+        Request { config: self.config, outline, tape, ..Request::of_seed(self.seed) }
+    }
+
+    pub(crate) fn outline(&self) -> Outline {
+        self.request().outline
     }
 }
 

@@ -28,6 +28,7 @@ pub(super) fn disk_model_text(
         .map(|number| {
             scenario.run(&Request {
                 config: replay.config,
+                outline: replay.outline(),
                 disk_model: Some(model),
                 ..similar(outcome, number, runs)
             })

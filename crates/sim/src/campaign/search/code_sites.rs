@@ -44,10 +44,11 @@ struct Site {
 }
 
 struct Sample {
-    seed: u64,
+    request: Request,
     hash: u64,
-    /// Each boot pays for all its breakpoints again.
-    events_per_boot: u64,
+    /// Whether it is a short run for the first survey, which a brief search pays for too. Then its events per boot,
+    /// because each boot pays for all its breakpoints again.
+    rank: (bool, u64),
 }
 
 impl SiteCorpus {
@@ -68,9 +69,11 @@ impl SiteCorpus {
         let Some(events_per_boot) = report.events.checked_div(report.code_sites.boots) else { return };
         self.has_executables = true;
         self.add_counts(report);
-        let is_best = self.sample.as_ref().is_none_or(|best| events_per_boot > best.events_per_boot);
-        if is_best && replay.tape.is_none() && report.failures.is_empty() {
-            self.sample = Some(Sample { seed: replay.seed, hash: report.hash, events_per_boot });
+        let request = replay.request();
+        let rank = (self.next_survey == 0 && request.outline.length.is_some(), events_per_boot);
+        let is_best = self.sample.as_ref().is_none_or(|best| rank > best.rank);
+        if is_best && request.tape.is_none() && report.failures.is_empty() {
+            self.sample = Some(Sample { request, hash: report.hash, rank });
         }
     }
 
@@ -79,7 +82,7 @@ impl SiteCorpus {
         let Some(sample) = self.sample.take_if(|_| runs >= self.next_survey && !self.is_noticed) else {
             return;
         };
-        let report = scenario.run(&Request { is_survey: true, ..Request::of_seed(sample.seed) }).report;
+        let report = scenario.run(&Request { is_survey: true, ..sample.request }).report;
         self.is_noticed = report.hash != sample.hash;
         self.add_counts(&report);
         self.next_survey = 2 * runs;
@@ -110,7 +113,8 @@ impl SiteCorpus {
         }
         // A site with the value 0 has its breakpoint, but no fault.
         tape.extend(sites.into_keys().map(|key| (key, 0)));
-        if !is_new || scenario.run(&Request::of_tape(replay.seed, tape)).cause() != outcome.cause() {
+        let unstalled = Replay { tape: Some(tape), ..replay.clone() };
+        if !is_new || scenario.run(&unstalled.request()).cause() != outcome.cause() {
             return None;
         }
         let outcome =

@@ -100,7 +100,7 @@ impl Campaign<'_> {
             return;
         };
         run.replay.seed = shrunk.seed;
-        run.replay.tape = Some(shrunk.tape.clone());
+        run.replay.tape = run.replay.outline().join(Some(shrunk.tape.clone()));
         run.has_first_start_crash = shrunk.has_first_start_crash;
         run.hash = shrunk.hash;
         if let (Some(path), Some(failure)) = (added, shrunk.failures.first())
@@ -118,9 +118,10 @@ impl Campaign<'_> {
             return None;
         }
         let (inner, replay) = (self.scenario, &run.replay);
+        let outline = replay.outline();
         let scenario = |request: &Request| {
             // The shrunk line has the configuration of this one, so all runs must have its version of the search.
-            let mut outcome = inner.run(&Request { config: replay.config, ..request.clone() });
+            let mut outcome = inner.run(&Request { config: replay.config, outline, ..request.clone() });
             // An ordinary failure must not shrink to one that users may dismiss.
             if outcome.report.has_first_start_crash && !run.has_first_start_crash {
                 outcome.report.failures.clear();

@@ -3,9 +3,10 @@
 pub(super) mod branches;
 mod code_sites;
 mod explain;
+pub(super) mod outlines;
 pub(super) mod work;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -16,10 +17,11 @@ use crate::campaign::parallel::run_in_order;
 use crate::campaign::progress::Progress;
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::{Replay, regressions};
-use crate::campaign::run_twice::run_twice;
+use crate::campaign::run_twice::{compare_with_repetitions, run_twice};
 use crate::campaign::search::branches::Corpus;
 use crate::campaign::search::code_sites::SiteCorpus;
 use crate::campaign::search::explain::Causes;
+use crate::campaign::search::outlines::{Lengths, Outlines};
 use crate::campaign::stopwatch::WallTimer;
 use crate::campaign::{CampaignPlan, CampaignReport, FailedRun, IterationControl, SeedReport};
 use crate::failure::Failure;
@@ -29,7 +31,7 @@ use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
 use crate::random::stream::Stream;
-use crate::run::request::{Outcome, Request, Scenario};
+use crate::run::request::{Outcome, Request, Scenario, Source};
 use crate::scenario::cluster::with_causes;
 use crate::scenario::crash_point::{CrashPoint, KINDS};
 use crate::scenario::supervisor::evidence::Evidence;
@@ -43,11 +45,17 @@ pub(crate) fn run(plan: &CampaignPlan, scenario: &dyn Scenario) -> CampaignRepor
     run_after(plan, scenario, None)
 }
 
-/// Like [`run`]. `start` is the outcome of a Compose file's run without faults, if that was made.
+/// The runs that precede the search of a Compose file.
+pub(crate) struct Prelude {
+    pub(crate) without_faults: Outcome,
+    pub(crate) lengths: Lengths,
+}
+
+/// Like [`run`]. With a `prelude`, runs can be short, and share their start.
 pub(crate) fn run_after(
     plan: &CampaignPlan,
     scenario: &dyn Scenario,
-    start: Option<Outcome>,
+    prelude: Option<Prelude>,
 ) -> CampaignReport {
     let mut campaign = Campaign {
         plan,
@@ -58,9 +66,11 @@ pub(crate) fn run_after(
         timer: WallTimer::start(),
         cpu_time: Duration::ZERO,
         causes: Causes::default(),
+        outlines: prelude.as_ref().map(|prelude| Outlines::new(plan.master_seed, &prelude.lengths)),
     };
+    campaign.report.work.short = prelude.as_ref().and_then(|prelude| prelude.lengths.work_summary());
     with_watch(|| {
-        let _is_stopped = campaign.run_all(start);
+        let _is_stopped = campaign.run_all(prelude.map(|prelude| prelude.without_faults));
         campaign.explain_first_start_failures();
     });
     campaign.report
@@ -77,6 +87,7 @@ struct Campaign<'a> {
     /// The CPU time of the runs so far, without shrinking.
     cpu_time: Duration,
     causes: Causes,
+    outlines: Option<Outlines>,
 }
 
 impl Campaign<'_> {
@@ -147,13 +158,12 @@ impl Campaign<'_> {
         let mut sites = SiteCorpus::new(plan.master_seed);
         let (mut made, mut has_enough, mut flow) = (0, false, ControlFlow::Continue(()));
         while made < count && !has_enough && flow.is_continue() {
-            let mut generation = self.generation(&mut corpus, made);
-            generation.truncate(count - made);
+            let mut generation = self.generation(&mut corpus, made, count - made);
             self.add_stalls(&mut sites, &mut generation, made);
-            let first = made;
+            let (first, has_outlines) = (made, self.outlines.is_some());
             let run = |index: usize| {
                 let number = (first + index) as u64;
-                let is_checked = plan.check_every > 0 && number.is_multiple_of(plan.check_every);
+                let is_checked = is_checked(number, count, plan.check_every, has_outlines);
                 timed(scenario, &generation[index], is_checked, plan.process.as_ref().filter(|_| number == 0))
             };
             run_in_order(generation.len(), plan.jobs, run, |index, (outcome, cost)| {
@@ -165,10 +175,13 @@ impl Campaign<'_> {
                 let (replay, outcome) = excused.unwrap_or_else(|| (replay.clone(), outcome));
                 corpus.learn(&replay, &outcome.report);
                 sites.learn(&replay, &outcome.report);
+                // The other runs with that start would only repeat its failure.
+                let is_start_broken = outcome.report.is_in_setup && replay.outline().start.is_some();
+                self.outlines.iter_mut().filter(|_| is_start_broken).for_each(Outlines::change_start);
                 flow = self.take(outcome, cost, &replay, false);
                 has_enough = self.has_enough();
                 progress.report_runs(made, count, self.report.failed_runs(), corpus.reach().last_new);
-                if has_enough { ControlFlow::Break(()) } else { flow }
+                if has_enough || is_start_broken { ControlFlow::Break(()) } else { flow }
             });
         }
         self.report.reach = corpus.reach();
@@ -186,16 +199,35 @@ impl Campaign<'_> {
         flow
     }
 
-    /// The runs that follow the first `made` ones. Up to half of them are branches.
-    fn generation(&self, corpus: &mut Corpus, made: usize) -> Vec<Replay> {
+    /// At most `count` runs that follow the first `made` ones. Up to half of the runs of each length are branches.
+    fn generation(&mut self, corpus: &mut Corpus, made: usize, count: usize) -> Vec<Replay> {
         let size =
             if made == 0 { GENERATION_FIRST } else { (made / 8).clamp(GENERATION_MIN, GENERATION_MAX) };
-        let mut branches = corpus.branches(if self.may_branch() { size / 2 } else { 0 }).into_iter();
-        let run = |index: usize| {
-            let branch = if index % 2 == 1 { branches.next() } else { None };
-            branch.unwrap_or_else(|| Replay::of_seed(self.seed(made + index)))
-        };
-        (0..size).map(run).collect()
+        let mut branches: BTreeMap<_, VecDeque<Replay>> = BTreeMap::new();
+        for branch in corpus.branches(if self.may_branch() { size / 2 } else { 0 }) {
+            branches.entry(branch.outline().length).or_default().push_back(branch);
+        }
+        let has_branches = !branches.is_empty();
+        let may_pass = made > 0 && self.report.causes.is_empty();
+        let mut counts = BTreeMap::new();
+        let mut generation = Vec::new();
+        for number in made..made + size.min(count) {
+            let outline = self.outlines.as_mut().map(|outlines| outlines.next(may_pass)).unwrap_or_default();
+            let is_second =
+                *counts.entry(outline.length).and_modify(|count| *count += 1).or_insert(0) % 2 == 1;
+            let branch =
+                branches.get_mut(&outline.length).filter(|_| is_second).and_then(VecDeque::pop_front);
+            generation.push(branch.unwrap_or_else(|| Replay {
+                seed: self.seed(number),
+                config: None,
+                tape: outline.join(None),
+            }));
+        }
+        if has_branches {
+            // A branch has the start of an earlier run, and a worker has a snapshot of only one start.
+            generation.sort_by_cached_key(|replay| replay.outline().start);
+        }
+        generation
     }
 
     /// After a failure, a short search of a Rust test has no branches, so that a seed alone reproduces a failed run.
@@ -205,15 +237,19 @@ impl Campaign<'_> {
         self.plan.branches && (is_long || self.report.is_compose() || !self.causes.has_ordinary())
     }
 
-    /// Gives code sites to the runs with new seeds, but for one in eight runs.
+    /// Gives code sites to most runs with new seeds.
     fn add_stalls(&self, sites: &mut SiteCorpus, generation: &mut [Replay], made: usize) {
         if !self.may_branch() {
             return;
         }
         sites.survey(self.scenario, made);
         for (index, replay) in generation.iter_mut().enumerate() {
-            if replay.tape.is_none() && index % 8 != 6 && made + index >= self.plan.seeds.len() {
-                replay.tape = sites.choose();
+            let Request { outline, tape, .. } = replay.request();
+            // Stalls leave a run of the shortest length almost no time for other work.
+            let is_shortest = self.outlines.as_ref().is_some_and(|outlines| outlines.is_shortest(outline));
+            let has_stalls = if is_shortest { index % 4 == 1 } else { index % 8 != 6 };
+            if tape.is_none() && has_stalls && made + index >= self.plan.seeds.len() {
+                replay.tape = outline.join(sites.choose());
             }
         }
     }
@@ -265,7 +301,15 @@ impl Campaign<'_> {
     }
 
     /// Adds a run to the report. Returns `Break` if no more runs may follow.
-    fn take(&mut self, outcome: Outcome, cost: Cost, replay: &Replay, is_saved: bool) -> ControlFlow<()> {
+    fn take(&mut self, mut outcome: Outcome, cost: Cost, replay: &Replay, is_saved: bool) -> ControlFlow<()> {
+        let is_new = outcome.cause().is_some_and(|cause| !self.report.causes.contains_key(&cause));
+        if is_new && outcome.source == Source::Snapshot {
+            compare_with_repetitions(self.scenario, &replay.request(), &mut outcome, 1, None);
+        }
+        if outcome.source == Source::RefutedSnapshot {
+            self.report.refuted_run = Some(Replay { config: Some(outcome.config), ..replay.clone() });
+            return ControlFlow::Break(());
+        }
         let (simulated, cause) = (outcome.simulated_time(), outcome.cause());
         let inputs = Inputs::of_run(&outcome.report.diagnostics);
         self.cpu_time += cost.cpu;
@@ -345,6 +389,16 @@ impl Campaign<'_> {
     }
 }
 
+/// Whether the run with this `number`, of `count` runs, is repeated. With outlines, each sixteenth run from 0 is full, and
+/// has no snapshot. So others are chosen: the second, and then runs that follow other ones from their snapshot.
+fn is_checked(number: u64, count: usize, every: u64, has_outlines: bool) -> bool {
+    match every {
+        0 => false,
+        _ if !has_outlines => number.is_multiple_of(every),
+        _ => number == u64::from(count > 1) || number % every == FIRST_CHECK_OF_SNAPSHOT % every,
+    }
+}
+
 /// The time that a run and its repetitions took.
 #[derive(Clone, Copy, Default)]
 struct Cost {
@@ -375,6 +429,7 @@ fn timed(
 
 const NOTICED: &str = "races inside executables are not searched, because a run changed when their code had \
     breakpoints. A program may read its own code, or may not be deterministic";
+const FIRST_CHECK_OF_SNAPSHOT: u64 = 7;
 /// Sizes of generations. A small one learns sooner, and a large one uses more cores.
 const GENERATION_FIRST: usize = 32;
 const GENERATION_MIN: usize = 16;

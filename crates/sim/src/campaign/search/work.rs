@@ -7,11 +7,11 @@ use std::time::Duration;
 use crate::failure::escaped;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::progress::{MARKS_MAX, Work};
-use crate::report::Advice;
+use crate::report::{Advice, counted};
 use crate::run::request::Outcome;
 use crate::scenario::fault_plan::ChaosKind;
 
-/// The work of all runs that lasted until their faults were healed.
+/// The work of all full runs that lasted until their faults were healed.
 #[derive(Debug, Default)]
 pub(crate) struct WorkSummary {
     runs: u64,
@@ -29,6 +29,10 @@ pub(crate) struct WorkSummary {
     /// The first name that a client looked up in vain.
     unknown_name: Option<String>,
     is_compose: bool,
+    /// The same for the short runs, if the search has some.
+    pub(super) short: Option<Box<Self>>,
+    /// Number of runs by the time of their workload. `None` is that of a full run.
+    lengths: BTreeMap<Option<Duration>, usize>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,7 +46,22 @@ enum Measure {
 }
 
 impl WorkSummary {
+    pub(super) fn with_baseline(work: Work) -> Self {
+        Self { baseline: Some(work), ..Self::default() }
+    }
+
     pub(super) fn add(&mut self, outcome: &Outcome) {
+        *self.lengths.entry(outcome.length).or_default() += 1;
+        match &mut self.short {
+            Some(short) if outcome.length.is_some() => {
+                short.add_work(outcome);
+                self.has_fault |= short.has_fault;
+            }
+            _ => self.add_work(outcome),
+        }
+    }
+
+    fn add_work(&mut self, outcome: &Outcome) {
         let Some(work) = &outcome.report.work else { return };
         self.runs += 1;
         self.chaos = outcome.chaos;
@@ -75,7 +94,7 @@ impl WorkSummary {
         if parts.is_empty() {
             return String::new();
         }
-        let mut text = "work of the median run".to_owned();
+        let mut text = format!("work of the median {}run", if self.short.is_some() { "full " } else { "" });
         if let Some((_, duration)) = self.chaos {
             let time = Duration::from_millis(self.median(&Measure::Millis));
             let _ = write!(text, ", in {:.1} s of {duration:?} with faults", time.as_secs_f64());
@@ -83,9 +102,20 @@ impl WorkSummary {
         format!("{text}: {}\n", parts.join(", "))
     }
 
-    /// Says why the runs did too little work, if they did.
+    /// One line with the numbers of short and full runs. Empty if all are full.
+    pub(crate) fn lengths_text(&self) -> String {
+        let short =
+            self.lengths.iter().filter_map(|(length, count)| Some(format!("{count} of {:?}", (*length)?)));
+        let short = short.collect::<Vec<_>>().join(" and ");
+        let full = counted(self.lengths.get(&None).copied().unwrap_or(0), "full run", "full runs");
+        if short.is_empty() { short } else { format!("lengths: {full}, and short runs: {short}\n") }
+    }
+
+    /// Says why the runs did too little work, if they did. The full runs can be few, so the short ones must agree.
     pub(crate) fn starvation(&self) -> Option<String> {
-        if self.runs == 0 {
+        if self.runs == 0
+            || self.short.as_ref().is_some_and(|short| short.runs > 0 && short.starvation().is_none())
+        {
             return None;
         }
         let is_low =

@@ -30,20 +30,7 @@ fn two_faults(request: &Request) -> Outcome {
         },
         &mut |_| {},
     );
-    Outcome {
-        report,
-        checks: Checks::default(),
-        config: 0,
-        families_on: Vec::new(),
-        chaos: None,
-        has_plans: false,
-        caveat: None,
-        nodes: Vec::new(),
-        dump: None,
-        states: std::collections::BTreeMap::new(),
-        notes: Vec::new(),
-        summary: None,
-    }
+    Outcome::new(report, Checks::default(), 0)
 }
 
 fn decide(choices: &mut Choices) -> bool {

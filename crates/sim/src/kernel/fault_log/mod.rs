@@ -237,6 +237,11 @@ impl FaultLog {
         }
     }
 
+    /// A log that only counts, and has these numbers of faults, in the order of [`FaultFamily::ALL`].
+    pub(crate) fn with_counts(counts: &[u64]) -> Self {
+        Self { counts: counts.try_into().expect("each family must have a count"), ..Self::counting() }
+    }
+
     /// A log that counts faults and keeps each of them.
     pub(crate) fn keeping() -> Self {
         Self { events: Some(Vec::new()), ..Self::counting() }

@@ -38,16 +38,22 @@ pub(crate) struct Bursts {
     pub(super) attrition: Option<Limits>,
     pub(super) events: Option<EventFaults>,
     pub(super) outages: Option<Outages>,
+    /// See [`Progress::is_eager`](crate::kernel::progress::Progress::is_eager).
+    pub(super) is_eager: bool,
 }
 
 impl Bursts {
-    /// Starts the task that injects the faults. It ends when faults are healed.
-    pub(crate) fn start(mut self, world: &SimWorld, cluster: &Cluster) {
+    /// Starts the task that injects the faults. It ends when faults are healed. `on_burst` gets the section of each burst,
+    /// before its first decision.
+    pub(crate) fn start(mut self, world: &SimWorld, cluster: &Cluster, on_burst: Box<dyn Fn(u64)>) {
         if let Some(events) = &mut self.events {
             events.count_events(world);
         }
-        world.shared.core.borrow_mut().kernel.spared = self.spared;
-        let driver = Driver { bursts: self, cluster: cluster.clone(), began_at: world.now() };
+        enter(world.shared.id, |core| {
+            core.kernel.spared = self.spared;
+            core.kernel.progress.is_eager = self.is_eager;
+        });
+        let driver = Driver { bursts: self, cluster: cluster.clone(), began_at: world.now(), on_burst };
         drop(world.spawn(None, "bursts of faults", async move {
             race(driver.cluster.healed(), driver.run()).await;
         }));
@@ -59,6 +65,7 @@ struct Driver {
     bursts: Bursts,
     cluster: Cluster,
     began_at: Duration,
+    on_burst: Box<dyn Fn(u64)>,
 }
 
 /// The subjects of the driver's decisions.
@@ -88,6 +95,7 @@ impl Driver {
                 let fired = self.wait_for_burst(quiet_until, due).await?;
                 let began_at = self.now()?;
                 self.begin_section(section + 1)?;
+                (self.on_burst)(section + 1);
                 if self.burst(window, fired).await? {
                     let length = self.now()?.saturating_sub(began_at);
                     self.wait_for_progress(last_due).await?;
@@ -99,6 +107,7 @@ impl Driver {
         }
         self.sleep_until(last_due).await?;
         self.begin_section(section)?;
+        (self.on_burst)(section);
         self.last_burst(pace.window(&schedule)?).await
     }
 

@@ -11,6 +11,8 @@ pub(crate) struct Pace {
     kind: Kind,
     /// How long faults act.
     duration: Duration,
+    /// The typical length of a burst.
+    unit: Duration,
     /// Whether the first burst is due at once, because the run tests faults during its setup.
     hits_setup: bool,
 }
@@ -23,6 +25,8 @@ enum Kind {
     AtRareEvents,
     /// Few and late bursts. Even a system with long timeouts recovers between them.
     Sparse,
+    /// Only the last burst. It is due early, so it has time to wait for its event.
+    Single,
 }
 
 impl Pace {
@@ -35,11 +39,18 @@ impl Pace {
     ) -> Option<Self> {
         let kinds: &[Option<Kind>] = if is_datacenter { &DATACENTER } else { &SWARM };
         let index = choices.pick(ChoiceFamily::Setup, SITE, kinds.len() as u64);
-        Some(Self { kind: kinds[usize::try_from(index).unwrap_or(0)]?, duration, hits_setup })
+        let unit = (duration / 10).min(UNIT_MAX);
+        Some(Self { kind: kinds[usize::try_from(index).unwrap_or(0)]?, duration, unit, hits_setup })
+    }
+
+    /// The system is as slow as in a full run. So a short one has fewer bursts, and not briefer ones.
+    pub(in crate::scenario) fn for_short_run(self) -> Self {
+        let kind = if self.is_sparse() && self.duration < RECOVERY_MIN { Kind::Single } else { self.kind };
+        Self { kind, unit: (self.duration / 2).min(UNIT_MAX), ..self }
     }
 
     pub(in crate::scenario) fn is_sparse(self) -> bool {
-        self.kind == Kind::Sparse
+        matches!(self.kind, Kind::Sparse | Kind::Single)
     }
 
     pub(super) const fn duration(self) -> Duration {
@@ -60,7 +71,7 @@ impl Pace {
             _ if self.hits_setup => Some(Duration::ZERO),
             _ if self.is_sparse() => self.gap(schedule),
             0 => Some(Duration::ZERO),
-            1 => Some(self.unit() / (1 << schedule.seeded_index(EARLY_HALVINGS)?)),
+            1 => Some(self.unit / (1 << schedule.seeded_index(EARLY_HALVINGS)?)),
             _ => self.gap(schedule),
         }
     }
@@ -72,34 +83,35 @@ impl Pace {
                 let longest = (self.duration / 5 * 4).min(SPARSE_GAP_MAX);
                 longest / 2..longest
             }
-            Kind::Frequent | Kind::AtRareEvents => self.unit() / 2..self.unit() * 3,
+            Kind::Single => return Some(self.duration),
+            Kind::Frequent | Kind::AtRareEvents => self.unit / 2..self.unit * 3,
         };
         Some(schedule.seeded(&range)?.max(GAP_MIN))
     }
 
     /// The last burst comes shortly before faults are healed.
     pub(super) fn last_due(self, schedule: &Decider<'_>) -> Option<Duration> {
-        Some(self.duration.saturating_sub(schedule.seeded(&(self.unit() / 4..self.unit()))?))
+        let lead = if self.kind == Kind::Single {
+            self.duration / 2..self.duration
+        } else {
+            self.unit / 4..self.unit
+        };
+        Some(self.duration.saturating_sub(schedule.seeded(&lead)?))
     }
 
     /// The minimum length of a burst, which is also its longest wait for an event.
     pub(super) fn window(self, burst: &Decider<'_>) -> Option<Duration> {
-        burst.seeded(&(self.unit() / 4..self.unit()))
+        burst.seeded(&(self.unit / 4..self.unit))
     }
 
     /// The minimum quiet time after a burst of this length.
     pub(super) fn quiet_after(self, length: Duration) -> Duration {
-        (length / 2).max(self.unit() / 2)
+        (length / 2).max(self.unit / 2)
     }
 
     /// The longest wait for progress after a burst.
     pub(super) fn recovery_max(self) -> Duration {
         (self.duration / 2).min(RECOVERY_MAX)
-    }
-
-    /// One second, or less if faults act for less than ten.
-    fn unit(self) -> Duration {
-        (self.duration / 10).min(Duration::from_secs(1))
     }
 }
 
@@ -121,6 +133,9 @@ const DATACENTER: [Option<Kind>; 10] = [
 const SITE: u32 = 2_003;
 /// An early burst comes after 1 ms to 1 s.
 const EARLY_HALVINGS: usize = 11;
+const UNIT_MAX: Duration = Duration::from_secs(1);
 const GAP_MIN: Duration = Duration::from_micros(1);
 const SPARSE_GAP_MAX: Duration = Duration::from_secs(30);
+/// In less time, few systems recover from a burst and work again.
+const RECOVERY_MIN: Duration = Duration::from_secs(4);
 const RECOVERY_MAX: Duration = Duration::from_secs(60);

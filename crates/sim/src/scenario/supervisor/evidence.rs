@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 /// The facts of one run, or of all runs of a search.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Evidence {
     pub(crate) runs: usize,
     /// The runs that lasted until their clients and commands had ended.
@@ -21,7 +23,7 @@ pub(crate) struct Evidence {
     pub(crate) untried: BTreeSet<String>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct CommandSeen {
     pub(crate) is_driver: bool,
     pub(crate) has_ended: bool,

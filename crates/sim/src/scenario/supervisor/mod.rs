@@ -11,6 +11,7 @@ pub(crate) mod violation;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::future::pending;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -70,6 +71,18 @@ struct Inner {
     faults: Option<(Duration, Duration)>,
     /// Those of this run, when its last stage was complete.
     final_uptimes: Option<Uptimes>,
+    /// See [`Supervisor::short_length`].
+    length: Option<Duration>,
+    /// Set during a shared start.
+    branch: Option<OnBranch>,
+}
+
+struct OnBranch(Box<dyn FnOnce(&Supervisor)>);
+
+impl fmt::Debug for OnBranch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("OnBranch").finish_non_exhaustive()
+    }
 }
 
 impl Supervisor {
@@ -83,6 +96,7 @@ impl Supervisor {
             stage_began_at: Duration::ZERO,
             healed_at: Duration::ZERO,
             progressed_at: Duration::ZERO,
+            short_since: None,
         };
         Self(Rc::new(RefCell::new(Inner {
             settings,
@@ -93,6 +107,8 @@ impl Supervisor {
             needs_reference: false,
             faults: None,
             final_uptimes: None,
+            length: None,
+            branch: None,
         })))
     }
 
@@ -178,6 +194,32 @@ impl Supervisor {
         });
     }
 
+    /// The services are ready. If other runs share this start, the seed and the tape of this run take over.
+    pub fn end_shared_start(&self) {
+        let branch = self.0.borrow_mut().branch.take();
+        if let Some(OnBranch(branch)) = branch {
+            branch(self);
+        }
+    }
+
+    /// The time of the workload, if this run is short. It is known after [`Self::end_shared_start`].
+    pub fn short_length(&self) -> Option<Duration> {
+        self.0.borrow().length
+    }
+
+    pub(crate) fn set_length(&self, length: Option<Duration>) {
+        self.0.borrow_mut().length = length;
+    }
+
+    pub(crate) fn set_branch(&self, branch: impl FnOnce(&Self) + 'static) {
+        self.0.borrow_mut().branch = Some(OnBranch(Box::new(branch)));
+    }
+
+    /// See [`Rules::ends_early`].
+    pub(crate) fn ends_early(&self) -> bool {
+        self.0.borrow().rules.ends_early()
+    }
+
     /// Syncs all disks, because no crash hits a first start. Then begins the faults.
     pub fn begin_faults(&self, duration: Duration) {
         self.with_world(|inner, core, now| {
@@ -185,6 +227,10 @@ impl Supervisor {
             inner.rules.stage = Stage::Faults;
             inner.faults = Some((now, duration));
             inner.narrate(core, "the system is ready, and the workload begins");
+            if let Some(length) = inner.length {
+                inner.rules.short_since = Some(now);
+                inner.narrate(core, &format!("this is a short run, with a workload of {length:?}"));
+            }
         });
     }
 
@@ -193,9 +239,10 @@ impl Supervisor {
         self.with_world(|inner, core, now| {
             inner.rules.healed_at = now;
             inner.rules.processes.iter_mut().for_each(|process| process.health.passing = None);
+            let duty = if inner.length.is_some() { "recover" } else { "stay up for 30 s" };
             inner.narrate(
                 core,
-                "no fault acts from here on: clients must end, and servers must stay up for 30 s",
+                &format!("no fault acts from here on: clients must end, and servers must {duty}"),
             );
         });
     }
@@ -221,7 +268,8 @@ impl Supervisor {
         self.with_world(|inner, core, now| {
             inner.final_uptimes = Some(inner.uptimes(now));
             inner.warn_at_end(core);
-            inner.narrate(core, "all checks are done, and the servers stop");
+            let end = if inner.rules.ends_early() { "" } else { ", and the servers stop" };
+            inner.narrate(core, &format!("all checks are done{end}"));
         });
     }
 

@@ -3,6 +3,7 @@
 //! 1. Clients, jobs and commands must end with 0.
 //! 2. A server must not end, unless a fault, a request to stop or its restart policy covers that.
 //! 3. After the faults, each server must be up and healthy for 30 s in a row. They must begin within the timeout.
+//!    A short run waits that long only if a server has exited.
 //!
 //! The fourth rule is about a whole search: see [`Evidence`](super::evidence::Evidence).
 
@@ -36,6 +37,8 @@ pub(super) struct Rules {
     pub(super) healed_at: Duration,
     /// The last time at which a service had its first start, or first became healthy, or a process had its last exit.
     pub(super) progressed_at: Duration,
+    /// The beginning of the workload, if the run is short.
+    pub(super) short_since: Option<Duration>,
 }
 
 /// The state of one process with regard to a stage.
@@ -55,9 +58,10 @@ impl Rules {
             }
         }
         let deadline = self.stage_began_at + self.timeout;
+        let ends_early = self.ends_early();
         let mut obstacles = Vec::new();
         for process in &self.processes {
-            let obstacle = match self.progress_of(process, now) {
+            let obstacle = match self.progress_of(process, now, ends_early) {
                 Progress::Done => continue,
                 // Its next exit can explain why the others are late.
                 Progress::Settling(since) if since <= deadline => return Ok(false),
@@ -81,6 +85,18 @@ impl Rules {
         Err((Violation::Late { name, obstacle, timeout }, None))
     }
 
+    /// Whether the run is short, and nothing suggests that a server would fail later. It then ends as soon as the servers
+    /// have recovered, and without their shutdown.
+    pub(super) fn ends_early(&self) -> bool {
+        let Some(since) = self.short_since else { return false };
+        let is_suspect = |process: &Process| {
+            let end = process.last_end.as_ref().filter(|end| end.at >= since);
+            matches!(process.policy.role, Role::Server | Role::Job)
+                && end.is_some_and(|end| !(end.exit.is_success() && process.is_job()))
+        };
+        !self.processes.iter().any(is_suspect)
+    }
+
     fn violation_of(&self, process: &Process) -> Option<Violation> {
         let name = || process.policy.name.clone();
         if let Some(attempts) = process.health.given_up.filter(|_| self.stage == Stage::Start) {
@@ -98,7 +114,7 @@ impl Rules {
         Some(Violation::Gone { name: name(), need })
     }
 
-    fn progress_of(&self, process: &Process, now: Duration) -> Progress {
+    fn progress_of(&self, process: &Process, now: Duration, ends_early: bool) -> Progress {
         match (self.stage, process.policy.role, process.state) {
             (Stage::Faults, ..)
             | (_, _, State::Ended)
@@ -107,7 +123,16 @@ impl Rules {
             (_, Role::Client | Role::Command, _) => Progress::Blocked(trouble(process, now)),
             (Stage::Start, ..) => self.progress_in_start(process, now),
             (_, Role::TemplateHost, _) => Progress::Done,
-            (Stage::Recovery | Stage::Stability, ..) => self.progress_after_healing(process, now),
+            (Stage::Stability, ..) if !ends_early => self.progress_after_healing(process, now, UPTIME_MIN),
+            // A server that cannot read its files exits soon after its start.
+            (Stage::Stability, Role::Server, State::Running)
+                if !process.is_job() && now < process.started_at + SETTLE_TIME =>
+            {
+                Progress::Settling(process.started_at)
+            }
+            (Stage::Recovery | Stage::Stability, ..) => {
+                self.progress_after_healing(process, now, Duration::ZERO)
+            }
         }
     }
 
@@ -127,8 +152,8 @@ impl Rules {
         if is_done { Progress::Done } else { Progress::Blocked(trouble(process, now)) }
     }
 
-    fn progress_after_healing(&self, process: &Process, now: Duration) -> Progress {
-        let time = if self.stage == Stage::Stability { UPTIME_MIN } else { Duration::ZERO };
+    /// The process must be well for `time`.
+    fn progress_after_healing(&self, process: &Process, now: Duration, time: Duration) -> Progress {
         let blocked = || Progress::Blocked(trouble(process, now));
         if process.is_job() {
             // It starts again after each success, so only an error interrupts it.

@@ -17,6 +17,8 @@ use crate::world::WorldState;
 pub(crate) struct Summary {
     pub(crate) evidence: Evidence,
     pub(crate) uptimes: Uptimes,
+    /// The time from readiness until the last client had ended. `None` without clients, or if one has not ended.
+    pub(crate) clients_end: Option<Duration>,
     /// Whether the run is void, because it needs the uptimes of the run without faults.
     pub(crate) needs_reference: bool,
 }
@@ -58,7 +60,12 @@ impl Supervisor {
         }
         let uptimes =
             inner.final_uptimes.clone().unwrap_or_else(|| inner.uptimes(core.kernel.now.since_start()));
-        Summary { evidence, uptimes, needs_reference: inner.needs_reference }
+        Summary {
+            evidence,
+            uptimes,
+            clients_end: inner.clients_end(),
+            needs_reference: inner.needs_reference,
+        }
     }
 }
 
@@ -119,6 +126,12 @@ impl Inner {
             untried: self.settings.untried.iter().cloned().collect(),
             ..Evidence::default()
         }
+    }
+
+    fn clients_end(&self) -> Option<Duration> {
+        let ends = self.with_role(Role::Client).map(|it| it.last_end.as_ref().map(|end| end.at));
+        let last = ends.collect::<Option<Vec<_>>>()?.into_iter().max()?;
+        Some(last.saturating_sub(self.faults?.0))
     }
 
     /// Whether all clients ended in the first of `parts` parts of the faults. They cannot notice later faults.

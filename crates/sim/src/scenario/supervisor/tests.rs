@@ -227,6 +227,7 @@ fn started<const N: usize>(stage: Stage, policies: [Policy; N]) -> Rules {
         stage_began_at: at(0),
         healed_at: at(0),
         progressed_at: at(0),
+        short_since: None,
     }
 }
 

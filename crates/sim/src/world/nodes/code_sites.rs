@@ -14,6 +14,8 @@ pub(crate) struct CodeSites {
     /// `None` if the chaos of the test has no such faults.
     policy: Option<Policy>,
     is_survey: bool,
+    /// Whether the run is in a shared start, after which this is replaced.
+    pub(crate) is_undecided: bool,
     /// Whether faults have begun, and are not healed yet.
     pub(crate) are_active: bool,
     pub(crate) seen: SitesSeen,
@@ -36,7 +38,7 @@ struct Policy {
 }
 
 /// The findings of a run, for the search.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct SitesSeen {
     /// Number of boots with executables that could have had faults.
     pub(crate) boots: u64,
@@ -46,6 +48,7 @@ pub(crate) struct SitesSeen {
     /// See [`SiteNote::Blocks`].
     pub(crate) blocking: Vec<u32>,
     /// In the order of their times.
+    #[serde(skip)]
     pub(crate) faults: Vec<SiteFault>,
 }
 
@@ -64,6 +67,9 @@ impl CodeSites {
     }
 
     pub(crate) fn plan(&mut self, choices: &Choices) -> Option<SitePlan> {
+        if self.is_undecided {
+            return Some(SitePlan::Undecided);
+        }
         self.policy.as_ref()?;
         self.seen.boots += 1;
         if self.is_survey {

@@ -67,6 +67,14 @@ impl Nodes {
         id
     }
 
+    /// Replaces the random numbers of the current boots.
+    pub(super) fn reseed(&mut self, seed: u64) {
+        for (id, node) in (0..).map(NodeId).zip(&mut self.list) {
+            node.random = random_of_boot(seed, id, node.boot);
+            node.ambient = Ambient::of_part(seed, node.random);
+        }
+    }
+
     /// The node.
     ///
     /// # Panics

@@ -1,0 +1,180 @@
+//! Chooses the start and the length of each run of a Compose file.
+//!
+//! Most bugs need only one fault at the right moment, and a short run has that at a fraction of the cost. Others need a
+//! long history or a timeout. So each length gets a similar share of the time.
+
+use std::time::Duration;
+
+use crate::campaign::search::work::WorkSummary;
+use crate::kernel::progress::Work;
+use crate::random::stream::Stream;
+use crate::run::outline::{Outline, quiet_time};
+use crate::run::request::{Outcome, Request, Scenario};
+
+/// The lengths that suit the clients of a system.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Lengths {
+    /// At most two, in ascending order. The full length is not among them.
+    short: Vec<Duration>,
+    /// The work in the quiet time of the shortest run.
+    work: Option<Work>,
+}
+
+/// The reason why all runs are full.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    IgnoredLength,
+    NeedsMoreTime,
+}
+
+pub(super) struct Outlines {
+    lengths: Vec<Duration>,
+    /// Number of outlines so far.
+    count: usize,
+    full_count: usize,
+    /// The seed of the current shared start. Later ones are higher.
+    start: u64,
+    /// The value of `count` at which the next shared start begins.
+    next_start: usize,
+}
+
+impl Lengths {
+    /// Tries each length without faults, with only its quiet time for the workload. If the clients pass that, then no
+    /// lack of time fails them in a run with faults. `full` is the run without faults.
+    pub(crate) fn calibrate(scenario: &dyn Scenario, full: &Outcome) -> Result<Self, Obstacle> {
+        let (Some((_, duration)), Some(full_end), Some(full_work)) =
+            (full.chaos, clients_end(full), &full.report.work)
+        else {
+            return Ok(Self::default());
+        };
+        let mut short = candidates(duration);
+        let mut result = Ok(Self::default());
+        while let Some(quiet) = short.first().copied().map(quiet_time) {
+            let outline = Outline { start: None, length: Some(quiet) };
+            let trial = scenario.run(&Request { outline, ..Request::without_faults() });
+            let end = clients_end(&trial);
+            if end.is_some_and(|end| full_end.saturating_sub(end) < (duration - quiet) / 2) {
+                return Err(Obstacle::IgnoredLength);
+            }
+            let has_worked = |work: &Work| rate(work) * RATE_DIVISOR >= rate(full_work);
+            if let Some(work) = trial.report.work.filter(|work| end.is_some() && has_worked(work)) {
+                return Ok(Self { short, work: Some(work) });
+            }
+            result = Err(Obstacle::NeedsMoreTime);
+            short.remove(0);
+        }
+        result
+    }
+
+    pub(crate) fn shortest(&self) -> Option<Duration> {
+        self.short.first().copied()
+    }
+
+    /// The summary for the work of the short runs, if there are any.
+    pub(super) fn work_summary(&self) -> Option<Box<WorkSummary>> {
+        self.work.clone().map(|work| Box::new(WorkSummary::with_baseline(work)))
+    }
+}
+
+impl Outlines {
+    pub(super) fn new(master_seed: u64, lengths: &Lengths) -> Self {
+        // A short value keeps the replay line short.
+        let start = Stream::from_seed(master_seed).fork("starts").nth(0) >> 36;
+        Self { lengths: lengths.short.clone(), count: 0, full_count: 0, start, next_start: 0 }
+    }
+
+    /// The outline of the next run with a new seed. If the search `may_pass`, it gets enough full runs for that verdict.
+    pub(super) fn next(&mut self, may_pass: bool) -> Outline {
+        let position = self.count % CYCLE;
+        let needs_full = may_pass && self.full_count < FULL_RUNS_OF_PASS;
+        let length = match position % 4 {
+            0 if position == 0 || needs_full => None,
+            2 if position < 12 || needs_full => self.lengths.last(),
+            _ => self.lengths.first(),
+        };
+        let length = length.copied();
+        let has_own_start = position == 0 || self.count < OWN_STARTS_FIRST;
+        if !has_own_start && self.count >= self.next_start {
+            self.start += 1;
+            self.next_start = self.count + self.count.clamp(CYCLE, RUNS_PER_START_MAX);
+        }
+        self.count += 1;
+        self.full_count += usize::from(length.is_none());
+        Outline { start: (!has_own_start).then_some(self.start), length }
+    }
+
+    pub(super) fn is_shortest(&self, outline: Outline) -> bool {
+        outline.length.is_some_and(|length| self.lengths.first() == Some(&length))
+    }
+
+    /// Gives up the current shared start, because it has failed.
+    pub(super) const fn change_start(&mut self) {
+        self.next_start = 0;
+    }
+}
+
+/// A tenth and a third of `duration`. A length must save at least half of the time.
+fn candidates(duration: Duration) -> Vec<Duration> {
+    let lengths = [10, 3].map(|divisor| Duration::from_secs(duration.as_secs() / divisor).max(LENGTH_MIN));
+    let mut lengths: Vec<Duration> = lengths.into_iter().filter(|length| *length * 2 <= duration).collect();
+    lengths.dedup();
+    lengths
+}
+
+/// The time from readiness until the last client has ended. `None` if the run has a failure, known or not.
+fn clients_end(outcome: &Outcome) -> Option<Duration> {
+    let has_passed =
+        outcome.failure().is_none() && outcome.report.diagnostics.known.failures().next().is_none();
+    outcome.summary.as_ref()?.clients_end.filter(|_| has_passed)
+}
+
+/// Answers per hour.
+fn rate(work: &Work) -> u128 {
+    u128::from(work.answers) * 3_600_000 / work.time.as_millis().max(1)
+}
+
+/// Its quiet time is one second, the least that clients can be asked for.
+const LENGTH_MIN: Duration = Duration::from_secs(3);
+/// Clients that are slower than this in the quiet time have not really begun.
+const RATE_DIVISOR: u128 = 4;
+/// Of this many runs, one is full and has a start of its own, and three have the middle length.
+const CYCLE: usize = 16;
+/// Number of runs at the beginning of a search that have a start of their own.
+pub(crate) const OWN_STARTS_FIRST: usize = 4;
+const RUNS_PER_START_MAX: usize = 256;
+const FULL_RUNS_OF_PASS: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::{Duration, Lengths, Outline, Outlines, candidates};
+
+    #[test]
+    fn short_lengths_save_at_least_half_of_the_time() {
+        let cases: [(u64, &[u64]); 5] = [(5, &[]), (6, &[3]), (10, &[3]), (30, &[3, 10]), (120, &[12, 40])];
+        for (duration, lengths) in cases {
+            let found: Vec<u64> =
+                candidates(Duration::from_secs(duration)).iter().map(Duration::as_secs).collect();
+            assert_eq!(found, lengths, "{duration} s");
+        }
+    }
+
+    #[test]
+    fn a_search_that_may_pass_gets_more_full_runs() {
+        let lengths = Lengths { short: candidates(Duration::from_secs(30)), work: None };
+        for (may_pass, runs, expected) in
+            [(false, 64, [48, 12, 4]), (true, 64, [33, 15, 16]), (true, 128, [81, 27, 20])]
+        {
+            let mut outlines = Outlines::new(0, &lengths);
+            let all: Vec<Outline> = (0..runs).map(|_| outlines.next(may_pass)).collect();
+            let count = |seconds: Option<u64>| {
+                all.iter().filter(|it| it.length == seconds.map(Duration::from_secs)).count()
+            };
+            assert_eq!([Some(3), Some(10), None].map(count), expected);
+            assert_eq!(all[0], Outline::default());
+            assert!(all[..4].iter().all(|it| it.start.is_none()));
+            assert!(all.iter().filter_map(|it| it.start).collect::<BTreeSet<_>>().len() >= 3);
+        }
+    }
+}

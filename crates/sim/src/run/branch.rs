@@ -1,0 +1,122 @@
+//! The points at which a run can become another one: the end of a [shared start](super::outline::Outline::start), and
+//! the beginning of each burst of faults.
+//!
+//! A run does the same at these points with and without a snapshot. So its replay line needs none.
+
+use std::cell::{Cell, RefCell};
+use std::fmt;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use crate::random::choice::Tape;
+use crate::run::outline::Outline;
+use crate::run::request::Request;
+use crate::run::selection::{Selection, Selector, setup_choices};
+use crate::scenario::supervisor::Supervisor;
+use crate::scenario::{Redraw, Test};
+use crate::world::{WeakSimWorld, enter};
+
+/// Takes snapshots of the process.
+pub(crate) trait Snapshotter: fmt::Debug + Send + Sync {
+    /// Returns once for `current`, and once for each following request that `accepts`. Each return is in a copy of the
+    /// process, and has that request.
+    fn take(self: Arc<Self>, current: Request, accepts: &dyn Fn(&Request) -> bool) -> Request;
+}
+
+/// The request of a run and its faults, which can change at these points.
+pub(super) struct Course {
+    pub(super) request: RefCell<Request>,
+    pub(super) selection: RefCell<Selection>,
+    pub(super) is_in_shared_start: Cell<bool>,
+    /// Number of snapshots before bursts.
+    burst_snapshots: Cell<usize>,
+}
+
+/// The work at the end of a shared start.
+pub(super) struct Branch {
+    pub(super) world: WeakSimWorld,
+    pub(super) selector: Selector,
+    pub(super) redraw: Option<Redraw>,
+    /// The configuration in the replay lines of this world.
+    pub(super) config: u64,
+    pub(super) has_containers: bool,
+}
+
+impl Request {
+    /// The request that decides the first part of this run. A shared start is that of a run without faults.
+    pub(super) fn of_start(&self) -> Self {
+        let Some(seed) = self.outline.start else { return self.clone() };
+        let Self { tape, .. } = Self::without_faults();
+        Self { seed, tape, setup: None, outline: Outline::default(), disk_salt: 0, ..self.clone() }
+    }
+}
+
+impl Course {
+    pub(super) fn new(request: &Request, mut selection: Selection) -> Rc<Self> {
+        let is_shared = request.outline.start.is_some();
+        // Its faults are still to come.
+        selection.has_faults |= is_shared;
+        Rc::new(Self {
+            request: RefCell::new(request.clone()),
+            selection: RefCell::new(selection),
+            is_in_shared_start: Cell::new(is_shared),
+            burst_snapshots: Cell::new(0),
+        })
+    }
+
+    /// Ends a shared start. Everything that a seed or a tape decides is drawn anew.
+    pub(super) fn branch(&self, branch: Branch, supervisor: &Supervisor) {
+        let request = self.offer_snapshot(|current, next| {
+            let has_config =
+                next.config == current.config || next.config == current.config.or(Some(branch.config));
+            next.outline.start == current.outline.start && has_config
+        });
+        let mut test = Test::new(setup_choices(&request));
+        if let Some(redraw) = branch.redraw {
+            redraw(&mut test);
+        }
+        let selection = branch.selector.select(&mut test.choices, &request);
+        let world = branch.world.upgrade().expect("a task must not outlive its world");
+        enter(world.shared.id, |core| {
+            core.reconfigure(selection.world_config(&request));
+            selection.configure(core, &request, branch.has_containers);
+        });
+        supervisor.set_length(selection.length);
+        self.selection.replace(selection);
+        self.is_in_shared_start.set(false);
+    }
+
+    /// Offers a snapshot to the runs of a shrinker whose tapes differ only from this `section` on.
+    pub(super) fn begin_burst(&self, world: WeakSimWorld, section: u64) {
+        let Ok(world) = world.upgrade() else { return };
+        let id = world.shared.id;
+        let is_worth = self.request.borrow().snapshotter.is_some()
+            && self.burst_snapshots.get() < BURST_SNAPSHOTS_MAX
+            && enter(id, |core| core.kernel.choices.has_taped_fault(section));
+        if !is_worth {
+            return;
+        }
+        self.burst_snapshots.update(|count| count + 1);
+        let request = self.offer_snapshot(|current, next| {
+            let settings = |it: &Request| {
+                (it.seed, it.config, it.outline, it.defaulted, it.disk_salt, it.keeps_tape, it.is_survey)
+            };
+            let has_same_past = |tape: &Tape| enter(id, |core| core.kernel.choices.has_same_past(tape));
+            settings(next) == settings(current) && next.tape.as_ref().is_some_and(has_same_past)
+        });
+        let tape = request.tape.expect("an accepted request must have a tape");
+        enter(id, |core| core.kernel.choices.replace_tape(tape));
+    }
+
+    /// Returns the request with which this process goes on.
+    fn offer_snapshot(&self, accepts: impl Fn(&Request, &Request) -> bool) -> Request {
+        let current = self.request.borrow().clone();
+        let Some(snapshotter) = current.snapshotter.clone() else { return current };
+        let next = snapshotter.take(current.clone(), &|next| accepts(&current, next));
+        self.request.replace(next.clone());
+        next
+    }
+}
+
+/// Each keeps the memory of a run.
+const BURST_SNAPSHOTS_MAX: usize = 3;

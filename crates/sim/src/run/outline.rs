@@ -1,0 +1,69 @@
+//! The start and the length of a run of a Compose file. A search chooses them, and shrinking keeps them.
+
+use std::time::Duration;
+
+use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape, branch_key};
+
+/// The default is the run of a seed alone. A replay line has the others as entries of its tape.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Outline {
+    /// The seed of a *shared start*. It decides everything until the services are ready, and the run's own seed and
+    /// tape decide the rest. So many runs can continue one snapshot.
+    pub(crate) start: Option<u64>,
+    /// The time of the workload in a short run, in whole seconds.
+    pub(crate) length: Option<Duration>,
+}
+
+impl Outline {
+    /// Separates the outline from the decisions of a replay line.
+    pub(crate) fn split(tape: Option<Tape>) -> (Self, Option<Tape>) {
+        let Some(mut tape) = tape else { return (Self::default(), None) };
+        let outline =
+            Self { start: tape.remove(&START), length: tape.remove(&LENGTH).map(Duration::from_secs) };
+        let is_drawn = outline != Self::default() && tape == all_drawn();
+        (outline, (!is_drawn).then_some(tape))
+    }
+
+    /// The inverse of [`Self::split`].
+    pub(crate) fn join(self, tape: Option<Tape>) -> Option<Tape> {
+        if self == Self::default() {
+            return tape;
+        }
+        let mut tape = tape.unwrap_or_else(all_drawn);
+        tape.extend(self.start.map(|start| (START, start)));
+        tape.extend(self.length.map(|length| (LENGTH, length.as_secs())));
+        Some(tape)
+    }
+}
+
+/// The first part of a short run, which has no faults. The clients do some work there, as they do between the faults of
+/// a full run.
+pub(crate) fn quiet_time(length: Duration) -> Duration {
+    Duration::from_secs(length.as_secs() / 3)
+}
+
+fn all_drawn() -> Tape {
+    Tape::from([(branch_key(0), 0)])
+}
+
+/// Their sites follow that of the run without faults.
+const START: ChoiceKey = ChoiceKey { family: ChoiceFamily::Setup, place: 2_007, number: 0 };
+const LENGTH: ChoiceKey = ChoiceKey { family: ChoiceFamily::Setup, place: 2_008, number: 0 };
+
+#[cfg(test)]
+mod tests {
+    use super::{ChoiceFamily, ChoiceKey, Duration, Outline, Tape};
+
+    #[test]
+    fn a_tape_keeps_its_meaning_beside_an_outline() {
+        let crash = Tape::from([(ChoiceKey { family: ChoiceFamily::Node, place: 1, number: 0 }, 1)]);
+        let length = Some(Duration::from_secs(3));
+        for outline in
+            [Outline::default(), Outline { start: Some(7), length }, Outline { start: None, length }]
+        {
+            for tape in [None, Some(Tape::new()), Some(crash.clone())] {
+                assert_eq!(Outline::split(outline.join(tape.clone())), (outline, tape));
+            }
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! The faults that a request selects for a test.
+
+use std::time::Duration;
+
+use crate::kernel::fault_log::FaultFamily;
+use crate::random::choice::{ChoiceFamily, Choices, Tape};
+use crate::run::outline::quiet_time;
+use crate::run::request::{Request, WITHOUT_FAULTS};
+use crate::scenario::crash_point::CrashPoint;
+use crate::scenario::fault_plan::{Chaos, Faults, Parts};
+use crate::scenario::version::Version;
+use crate::world::nodes::code_sites::CodeSites;
+use crate::world::{WorldConfig, WorldState};
+
+/// The parts of a test that decide its faults.
+pub(super) struct Selector {
+    pub(super) chaos: Option<Chaos>,
+    pub(super) version: Version,
+    pub(super) parts: Parts,
+    pub(super) is_supervised: bool,
+}
+
+/// The faults of one run.
+pub(super) struct Selection {
+    /// That of this run, which can differ from the test's.
+    pub(super) chaos: Option<Chaos>,
+    pub(super) faults: Faults,
+    pub(super) families_on: Vec<FaultFamily>,
+    pub(super) has_faults: bool,
+    /// Whether Linux gives its plain answers. A system that starts with those has a bug, if it fails with others.
+    has_plain_answers: bool,
+    pub(super) crash_point: CrashPoint,
+    /// The decisions so far.
+    pub(super) setup_tape: Tape,
+    /// The time of the workload, if the run is short.
+    pub(super) length: Option<Duration>,
+    /// The part of that before the faults.
+    pub(super) quiet_time: Duration,
+}
+
+/// The decisions that a run makes outside of its world.
+pub(super) fn setup_choices(request: &Request) -> Choices {
+    let tape = request.tape.as_ref().or(request.setup.as_ref()).cloned();
+    Choices::of(request.seed, tape, request.keeps_tape).without_branches()
+}
+
+impl Selector {
+    pub(super) fn select(&self, choices: &mut Choices, request: &Request) -> Selection {
+        let has_plain_answers = self.is_supervised && choices.given(ChoiceFamily::Setup, WITHOUT_FAULTS) == 1;
+        let has_faults = !request.is_baseline && !has_plain_answers;
+        let mut chaos =
+            if has_faults { self.chaos.clone() } else { self.chaos.as_ref().map(Chaos::baseline) };
+        let is_shorter = |length: &Duration| chaos.as_ref().is_some_and(|chaos| *length < chaos.duration());
+        let length = request.outline.length.filter(|length| self.is_supervised && is_shorter(length));
+        let quiet_time = length.filter(|_| has_faults).map_or(Duration::ZERO, quiet_time);
+        if let Some(length) = length {
+            chaos = chaos.map(|chaos| chaos.for_duration(length - quiet_time));
+        }
+        let parts = Parts { is_short: length.is_some(), ..self.parts };
+        let faults = chaos.clone().unwrap_or_else(Chaos::quiet).resolve(choices, self.version, parts);
+        let crash_point = CrashPoint::given(choices);
+        Selection {
+            chaos,
+            families_on: faults.families(),
+            faults,
+            has_faults,
+            has_plain_answers,
+            crash_point,
+            setup_tape: choices.used_tape(),
+            length,
+            quiet_time,
+        }
+    }
+}
+
+impl Selection {
+    /// How long faults act.
+    pub(super) fn duration(&self) -> Option<Duration> {
+        self.chaos.as_ref().map(Chaos::duration)
+    }
+
+    pub(super) fn world_config(&self, request: &Request) -> WorldConfig {
+        let mut config = self.faults.configure(WorldConfig::new(request.seed));
+        config.defaulted = if self.has_plain_answers { &[ChoiceFamily::Setup] } else { request.defaulted };
+        config.tape.clone_from(&request.tape);
+        // Only decisions that are kept can be defaulted.
+        config.keeps_tape = request.keeps_tape || self.has_plain_answers;
+        config
+    }
+
+    /// Sets the parts that [`Self::world_config`] lacks.
+    pub(super) fn configure(&self, core: &mut WorldState, request: &Request, has_containers: bool) {
+        let site_faults = self.chaos.as_ref().map(Chaos::site_faults).unwrap_or_default();
+        core.chaos_time = self.length.or(self.duration());
+        core.programs.sites = CodeSites::new(request.seed, site_faults, request.is_survey);
+        if has_containers {
+            core.use_containers();
+        }
+        if request.disk_salt != 0 {
+            core.kernel.choices.redraw(ChoiceFamily::Disk, request.disk_salt);
+        }
+    }
+}
