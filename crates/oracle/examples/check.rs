@@ -6,10 +6,10 @@ use std::io::BufReader;
 use std::process::ExitCode;
 
 use samestep_oracle::jepsen::{self, Format, Scalar};
-use samestep_oracle::{Bank, Isolation, Log, Registers, Set, Transactions};
+use samestep_oracle::{Bank, Isolation, Leases, Log, Queue, Registers, Sessions, Set, Transactions};
 
 const USAGE: &str = "usage: check MODEL FILE
-MODEL is set, log, register, registers, bank=TOTAL, or the isolation of transactions on lists:
+MODEL is set, log, register, registers, queue, sessions, leases, bank=TOTAL, or the isolation of transactions on lists:
 read-committed, snapshot, strong-snapshot, serializable or strict-serializable";
 
 fn main() -> ExitCode {
@@ -28,6 +28,9 @@ fn check_model(model: &str, path: &str) -> Result<(), Box<dyn Error>> {
         "log" => check(&Log::<Scalar>::new(), path),
         "register" => check(&Registers::<(), Scalar>::new(), path),
         "registers" => check(&Registers::<Scalar, Scalar>::new(), path),
+        "queue" => check(&Queue::<Scalar>::new(), path),
+        "sessions" => check(&Sessions::<Scalar, Scalar>::new(), path),
+        "leases" => check(&Leases::<Scalar>::new(), path),
         "read-committed" => lists(Isolation::ReadCommitted),
         "snapshot" => lists(Isolation::Snapshot),
         "strong-snapshot" => lists(Isolation::StrongSnapshot),

@@ -2,7 +2,7 @@
 //!
 //! | Entry point | Checks |
 //! |---|---|
-//! | [`Registers`], [`Set`], [`Log`], [`Transactions`], [`Bank`] | a [`Recording`] of calls, each as a [`Checker`] |
+//! | [`Registers`], [`Set`], [`Log`], [`Transactions`], [`Bank`], [`Queue`], [`Sessions`], [`Leases`] | a [`Recording`] of calls, each as a [`Checker`] |
 //! | [`jepsen`] | nothing; it reads and writes a recording as JSON lines |
 //! | [`History`] | that one object is linearizable, by its [`Specification`] |
 //! | [`KvHistory`] | that a key-value store is linearizable |
@@ -26,8 +26,11 @@ mod verdict;
 pub use checkers::Checker;
 pub use checkers::bank::{Bank, BankOperation, BankOutcome};
 pub use checkers::error::{Anomaly, CheckError, Violation};
+pub use checkers::leases::{LeaseOperation, LeaseOutcome, Leases};
 pub use checkers::log::{Log, LogOperation, LogOutcome};
+pub use checkers::queue::{Queue, QueueOperation, QueueOutcome};
 pub use checkers::registers::Registers;
+pub use checkers::sessions::Sessions;
 pub use checkers::set::{Set, SetOperation, SetOutcome};
 pub use checkers::transactions::{Isolation, ListOperation, Transactions};
 pub use clock::set_clock;

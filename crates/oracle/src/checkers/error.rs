@@ -69,17 +69,19 @@ impl fmt::Display for Violation {
 pub enum Anomaly {
     /// No order of the calls to a register respects real time and gives their outcomes.
     NotLinearizable,
-    /// A confirmed or observed value is missing in the last read.
+    /// A confirmed or observed value is missing in the last read or drain.
     Lost,
     /// An element is present after its removal.
     Resurrected,
     /// A read misses a change that was confirmed before the read began. A later read has the change.
+    ///
+    /// In a session, a read has an older value than an earlier call. Under a lease, a write has an outdated token.
     Stale,
     /// A read has a value that no call wrote, or that only a refused call wrote.
     Invented,
-    /// A value that was written once is present twice.
+    /// A value that was written once is present twice, or a token is granted twice.
     Duplicated,
-    /// The order of two records contradicts the order of their appends.
+    /// The order of two records contradicts the order of their appends, or that of two tokens the order of their grants.
     Reordered,
     /// Two calls saw different values at one position of a log or a list.
     Divergent,

@@ -3,8 +3,11 @@
 pub(crate) mod bank;
 pub(crate) mod error;
 mod evidence;
+pub(crate) mod leases;
 pub(crate) mod log;
+pub(crate) mod queue;
 pub(crate) mod registers;
+pub(crate) mod sessions;
 pub(crate) mod set;
 pub(crate) mod transactions;
 

@@ -28,6 +28,7 @@
 //! | `type` | `"invoke"` starts a call. `"ok"` (done), `"fail"` (no effect) or `"info"` (unknown) completes it. |
 //! | `f`, `value` | The operation; see below. A missing `value` is `null`. |
 //! | `time` | Optional: nanoseconds of one clock, for explanations. It must not contradict the order of the calls. |
+//! | `session` | Optional, in an invocation for [`Sessions`](crate::Sessions): an integer from 0, by default the `process`. With it, a session can outlive a process. |
 //! | `error` | Optional: `"mismatch"` in a failed `cas` states that the register had another value. |
 //!
 //! Other fields, such as `index`, are ignored. A call without a completion is unknown. Blank lines, CRLF and a byte
@@ -49,13 +50,19 @@
 //! | | `transfer` | `{"from": a, "to": b, "amount": 5}` | the same |
 //! | | `read` | `null` | `{"account": balance, ..}` |
 //! | [`Transactions`](crate::Transactions) | `txn`, or none | `[["append", k, v], ["r", k, null], ..]` | the same, with `["r", k, [v, ..]]` |
+//! | [`Queue`](crate::Queue) | `enqueue`, `ack` | `element` | the same |
+//! | | `dequeue` | `null` | `element`, or `null` if there is none |
+//! | | `drain` | `null` | `[element, ..]` |
+//! | [`Sessions`](crate::Sessions) | as for registers | | |
+//! | [`Leases`](crate::Leases) | `acquire` | `{"lease": l, "holder": h}`; the holder is optional | the same, with `"token": 7` |
+//! | | `write` | `{"lease": l, "token": 7}` | the same |
 //!
 //! - The key type selects between one register and many. A type of size zero, such as `()`, means one.
 //! - `null` is the value of an empty register. In the result of `"r"`, it is an empty list.
 //! - A failed `cas` without `"mismatch"` is [refused](crate::Answer::Refused): it shows nothing about the register.
 //! - An account such as `"7"` is read as an integer, if the account type accepts integers.
 //! - A completion may omit `value` if it has no result. The `value` of `fail` and `info` may also be an error text.
-//! - `remove`, `create` and the operations of a log are not in Jepsen's own workloads.
+//! - `remove`, `create`, `ack`, `session`, and the operations of logs and leases are not in Jepsen's own workloads.
 //!
 //! # Limits
 //!

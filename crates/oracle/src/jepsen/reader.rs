@@ -16,7 +16,8 @@ use crate::recording::{Answer, Brief, Recording};
 
 const LIMITS: Limits = Limits { event_bytes: 64 << 20, total_bytes: 2 << 30, calls: 10_000_000 };
 
-/// Reads a history in the [format](super) of a checker. Each process becomes the client with the same number.
+/// Reads a history in the [format](super) of a checker. Each process becomes the client with the same number,
+/// unless its calls name a session.
 pub fn read<F: Format>(
     _checker: &F,
     input: impl BufRead,
@@ -45,6 +46,7 @@ fn read_within<F: Format>(
 struct Event<'a> {
     #[serde(borrow)]
     process: Option<&'a RawValue>,
+    session: Option<&'a RawValue>,
     r#type: Option<&'a RawValue>,
     f: Option<&'a RawValue>,
     value: Option<&'a RawValue>,
@@ -125,7 +127,13 @@ impl<F: Format> Reader<F> {
 
         match (kind.as_str(), self.open.remove(&process)) {
             ("invoke", None) => {
-                let call = self.recording.invoke_at(process, F::parse_operation(f, text(event.value))?, time);
+                let client = match event.session.filter(|_| F::HAS_SESSIONS) {
+                    None => process,
+                    session => {
+                        typed(session).ok_or_else(|| unexpected("session", session, "an integer from 0"))?
+                    }
+                };
+                let call = self.recording.invoke_at(client, F::parse_operation(f, text(event.value))?, time);
                 self.open.insert(process, Invocation { call, line, time, predecessor: self.latest });
             }
             ("invoke", Some(open)) => {

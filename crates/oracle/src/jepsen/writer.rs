@@ -10,7 +10,8 @@ use crate::recording::{Answer, RecordedCall, Recording};
 /// Writes a recording in the [format](super) of a checker, and flushes `output`.
 ///
 /// A client's first process has the client's number. Jepsen forbids a call of a process after an open or unknown one,
-/// so such a client continues as a new process. A call that is still open has no completion.
+/// so such a client continues as a new process. A call that is still open has no completion. For
+/// [`Sessions`](crate::Sessions), each event also has its client as `session`.
 ///
 /// # Errors
 ///
@@ -45,6 +46,9 @@ pub fn write<F: Format>(
         })?;
         let (index, f) = (event.position, F::function(&call.operation));
         write!(output, r#"{{"index":{index},"process":{process},"type":"{kind}","f":"{f}","value":{value}"#)?;
+        if F::HAS_SESSIONS {
+            write!(output, r#","session":{}"#, call.client)?;
+        }
         if let Some(time) = event.time {
             write!(output, r#","time":{}"#, time.as_nanos())?;
         }

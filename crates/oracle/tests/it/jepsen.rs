@@ -5,8 +5,8 @@ use std::io::{self, BufReader, Read};
 use proptest::prelude::*;
 use samestep_oracle::jepsen::{self, Format, ReadError, Scalar};
 use samestep_oracle::{
-    Answer, Bank, Isolation, ListOperation, Log, Recording, RegisterOperation, RegisterOutcome, Registers,
-    Set, SetOperation, SetOutcome, Transactions,
+    Anomaly, Answer, Bank, Checker, Isolation, Leases, ListOperation, Log, Queue, Recording,
+    RegisterOperation, RegisterOutcome, Registers, Sessions, Set, SetOperation, SetOutcome, Transactions,
 };
 
 use crate::script::{Call, any_call, config, record};
@@ -99,6 +99,49 @@ fn documented_shapes_are_read() {
     ] {
         assert_eq!(actual, expected);
     }
+}
+
+#[test]
+fn documented_shapes_of_queues_and_leases_are_read() {
+    let (queue, leases) = (Queue::<Scalar>::new(), Leases::<Scalar>::new());
+    for (actual, expected) in [
+        (call(&queue, "enqueue", "1", r#""ok""#), "Enqueue(1) -> Changed"),
+        (call(&queue, "dequeue", "null", r#""ok","value":"a""#), r#"Dequeue -> Delivered(Some("a"))"#),
+        (call(&queue, "dequeue", "null", r#""ok","value":null"#), "Dequeue -> Delivered(None)"),
+        (call(&queue, "ack", "1", r#""info""#), "Ack(1) -> unknown"),
+        (call(&queue, "drain", "null", r#""ok","value":[2,1]"#), "Drain -> Drained([2, 1])"),
+        (
+            call(&leases, "acquire", r#"{"lease":0}"#, r#""ok","value":{"lease":0,"token":7}"#),
+            "Acquire { lease: 0, holder: None } -> Granted(7)",
+        ),
+        (
+            call(&leases, "acquire", r#"{"lease":0,"holder":"\u001b"}"#, r#""fail""#),
+            r#"Acquire { lease: 0, holder: Some("\u{1b}") } -> refused"#,
+        ),
+        (
+            call(&leases, "write", r#"{"lease":0,"token":7}"#, r#""ok""#),
+            "Write { lease: 0, token: 7 } -> Written",
+        ),
+    ] {
+        assert_eq!(actual, expected);
+    }
+    assert!(call(&leases, "acquire", r#"{"lease":0}"#, r#""ok","value":{"lease":0}"#).contains("`token`"));
+}
+
+#[test]
+fn only_sessions_read_the_field_session() {
+    let history = r#"
+        {"process":1,"type":"invoke","f":"write","value":["k",1]}
+        {"process":1,"type":"ok","f":"write"}
+        {"process":2,"type":"invoke","f":"read","value":["k",null],"session":1}
+        {"process":2,"type":"ok","f":"read","value":["k",null]}"#;
+    let sessions = Sessions::<Scalar, Scalar>::new();
+    let recording = jepsen::read(&sessions, history.as_bytes()).unwrap();
+    assert_eq!(sessions.check(&recording).unwrap_err().anomalies(), [Anomaly::Stale]);
+
+    let history = history.replace(r#""session":1"#, r#""session":"a""#);
+    assert_eq!(read(&sessions, &history), r#"line 4: `session` is "a"; use an integer from 0"#);
+    assert!(read(&Registers::<Scalar, Scalar>::new(), &history).contains("#1 client 2"));
 }
 
 #[test]
@@ -253,6 +296,8 @@ proptest! {
         log in crate::log::correct_script(1),
         bank in crate::bank::any_script(),
         transactions in prop::collection::vec(any_call(transaction()), 0..4),
+        queue in crate::queue::any_script(),
+        leases in crate::leases::any_script(),
     ) {
         assert_round_trip(&Registers::new(), &one);
         assert_round_trip(&Registers::new(), &many);
@@ -260,5 +305,15 @@ proptest! {
         assert_round_trip(&Log::new(), &log);
         assert_round_trip(&Bank::new(2), &bank);
         assert_round_trip(&Transactions::new(Isolation::Serializable), &transactions);
+        assert_round_trip(&Queue::new(), &queue);
+        assert_round_trip(&Sessions::new(), &many);
+        assert_round_trip(&Leases::new(), &leases);
+    }
+
+    #[test]
+    fn a_written_session_outlives_its_process(script in crate::sessions::any_script(false)) {
+        let (sessions, recording) = (Sessions::new(), crate::sessions::record(&script));
+        let again = jepsen::read(&sessions, write(&sessions, &recording).as_bytes()).unwrap();
+        prop_assert_eq!(sessions.check(&again), sessions.check(&recording));
     }
 }

@@ -37,11 +37,20 @@ impl<O, T> Call<O, T> {
 
 /// Records the script. Each call has its own client.
 pub(crate) fn record<O: Clone, T: Clone>(script: &[Call<O, T>]) -> Recording<O, T> {
+    record_as(script, |index, operation| (index as u64, operation.clone()))
+}
+
+/// Records the script. `split` returns the client and the operation of the call at an index.
+pub(crate) fn record_as<S, O, T: Clone>(
+    script: &[Call<S, T>],
+    split: impl Fn(usize, &S) -> (u64, O),
+) -> Recording<O, T> {
     let mut recording = Recording::new();
     let mut open = Vec::new();
     for (index, call) in script.iter().enumerate() {
         let last = (index + call.overlap).min(script.len() - 1);
-        open.push((last, recording.invoke(index as u64, call.operation.clone()), call));
+        let (client, operation) = split(index, &call.operation);
+        open.push((last, recording.invoke(client, operation), call));
         for (_, id, call) in open.extract_if(.., |(last, ..)| *last == index) {
             recording.answer(id, call.answer.clone());
         }

@@ -1,6 +1,7 @@
 //! The parts that the checkers share.
 
 mod finding;
+mod tally;
 mod writes;
 
 use std::collections::BTreeSet;
@@ -8,6 +9,7 @@ use std::fmt;
 use std::ops::Range;
 
 pub(super) use self::finding::{Finding, verdict, violation};
+pub(super) use self::tally::Tally;
 pub(super) use self::writes::Writes;
 use crate::checkers::error::CheckError;
 use crate::history::CallId;

@@ -1,8 +1,11 @@
 //! The `f` and `value` of each checker's operations: one file per checker.
 
 mod bank;
+mod leases;
 mod log;
+mod queue;
 mod registers;
+mod sessions;
 mod set;
 mod transactions;
 
@@ -13,9 +16,7 @@ pub(super) const MISMATCH: &str = "mismatch";
 
 /// A checker whose recordings have a [format](super) as Jepsen histories. This trait is sealed.
 ///
-/// [`Registers`](crate::Registers), [`Set`](crate::Set), [`Log`](crate::Log), [`Bank`](crate::Bank) and
-/// [`Transactions`](crate::Transactions) implement it, if their keys and values implement serde's `Serialize` and
-/// `DeserializeOwned`.
+/// Each checker of this crate implements it, if its keys and values implement serde's `Serialize` and `DeserializeOwned`.
 pub trait Format: Checker + Codec {}
 
 /// Converts between operations and the JSON text of `value`. An error is the reason for the user.
@@ -23,6 +24,8 @@ pub trait Format: Checker + Codec {}
 pub trait Codec: Checker {
     /// The known values of `f`.
     const FUNCTIONS: &[&str];
+    /// Whether a verdict depends on the clients. The field `session` then names them.
+    const HAS_SESSIONS: bool = false;
 
     fn function(operation: &Self::Operation) -> &'static str;
 

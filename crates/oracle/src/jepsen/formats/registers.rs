@@ -84,7 +84,7 @@ where
 }
 
 /// The type decides, because `[1, 2]` could be a key and a value, or the arguments of a `cas`.
-const fn has_keys<K>() -> bool {
+pub(super) const fn has_keys<K>() -> bool {
     size_of::<K>() > 0
 }
 

@@ -1,0 +1,182 @@
+//! The checker of sessions.
+
+use proptest::prelude::*;
+use samestep_oracle::Anomaly::{Invented, Stale};
+use samestep_oracle::{
+    Anomaly, Answer, CheckError, Checker, Recording, RegisterOperation, RegisterOutcome, Sessions,
+};
+
+use crate::script::{self, any_call, config, is_linearizable, record_as};
+
+/// The operation has a session and a key.
+type Call = script::Call<(u64, u64, RegisterOperation<u64>), RegisterOutcome<u64>>;
+
+fn write(session: u64, value: u64) -> Call {
+    Call::done((session, 0, RegisterOperation::Write(Some(value))), RegisterOutcome::Done)
+}
+
+/// The value 0 is the empty register.
+fn read(session: u64, value: u64) -> Call {
+    Call::done((session, 0, RegisterOperation::Read), RegisterOutcome::Value((value > 0).then_some(value)))
+}
+
+fn swap(session: u64, value: u64, outcome: RegisterOutcome<u64>) -> Call {
+    Call::done((session, 0, RegisterOperation::CompareAndSet { expected: None, new: Some(value) }), outcome)
+}
+
+fn at_key(key: u64, mut call: Call) -> Call {
+    call.operation.1 = key;
+    call
+}
+
+pub(crate) fn record(script: &[Call]) -> Recording<(u64, RegisterOperation<u64>), RegisterOutcome<u64>> {
+    record_as(script, |_, (session, key, operation)| (*session, (*key, operation.clone())))
+}
+
+fn check(script: &[Call]) -> Result<(), CheckError> {
+    Sessions::new().check(&record(script))
+}
+
+#[test]
+fn named_cases_have_their_anomalies() {
+    let cases: &[(&str, &[Call], &[Anomaly])] = &[
+        ("others may lag", &[write(0, 1), write(0, 2), read(1, 0), read(1, 1), read(1, 2)], &[]),
+        ("a newer write of another", &[write(0, 1), write(1, 2), read(0, 1), read(0, 2)], &[]),
+        ("a concurrent write of another", &[write(0, 1).overlapping(1), write(1, 2), read(1, 1)], &[]),
+        ("unknown write, never", &[write(0, 1), write(0, 2).unknown(), read(0, 1)], &[]),
+        ("unknown write, late", &[write(0, 1).unknown(), write(0, 2), read(0, 2), read(0, 1)], &[]),
+        (
+            "retry, and the first attempt is late",
+            &[write(0, 1).unknown(), write(0, 1), read(0, 1), write(0, 2), read(0, 2), read(0, 1)],
+            &[],
+        ),
+        ("keys are independent", &[write(0, 1), read(0, 1), at_key(1, read(0, 0))], &[]),
+        ("mismatch", &[write(0, 1), swap(0, 2, RegisterOutcome::Mismatch), read(0, 1)], &[]),
+        ("own write missed", &[write(0, 1), read(0, 0)], &[Stale]),
+        ("own retry missed", &[write(0, 1).unknown(), write(0, 1), read(0, 0)], &[Stale]),
+        ("own swap missed", &[swap(0, 1, RegisterOutcome::Done), read(0, 0)], &[Stale]),
+        ("an older write of another", &[write(1, 1), write(0, 2), read(0, 1)], &[Stale]),
+        ("after a timeout", &[write(0, 1), read(0, 1).unknown(), read(0, 0)], &[Stale]),
+        ("back to empty", &[write(0, 1).unknown(), read(1, 1), read(1, 0)], &[Stale]),
+        ("back in time", &[write(0, 1), write(0, 2), read(1, 2), read(1, 1)], &[Stale]),
+        ("ordered by another read", &[write(0, 1).unknown(), read(2, 1), write(1, 2), read(1, 1)], &[Stale]),
+        (
+            "back and forth",
+            &[write(0, 1).unknown(), write(0, 2).unknown(), read(1, 1), read(1, 2), read(1, 1)],
+            &[Stale],
+        ),
+        ("never written", &[read(0, 1)], &[Invented]),
+        ("written to another key", &[at_key(1, write(0, 1)), read(0, 1)], &[Invented]),
+        ("refused write", &[write(0, 1).refused(), read(0, 1)], &[Invented]),
+        ("gravest first", &[read(1, 1), write(0, 1), read(0, 0)], &[Invented, Stale]),
+    ];
+    for (name, script, expected) in cases {
+        let result = check(script).map_err(|error| error.anomalies());
+        assert_eq!(result, if expected.is_empty() { Ok(()) } else { Err(expected.to_vec()) }, "{name}");
+    }
+}
+
+#[test]
+fn messages_name_the_cause_and_the_calls() {
+    const NO_EVIDENCE: &str = "the check is incomplete: no session reads a key after it has written or read a \
+                               value of it; let one client write unique values, and read them back";
+    let cases: &[(&[Call], &str)] = &[
+        (
+            &[write(0, 1), read(0, 1), write(0, 2), read(0, 1), read(0, 0)],
+            "reads miss a write of their own session: 2 of 3\n\
+             #3 reads an older value than #2 wrote:\n  \
+             #0 client 0: (0, Write(Some(1))) -> Done\n  \
+             #2 client 0: (0, Write(Some(2))) -> Done\n  \
+             #3 client 0: (0, Read) -> Value(Some(1))",
+        ),
+        (
+            &[write(0, 1), read(1, 1), read(1, 0)],
+            "reads go back within a session: 1 of 2\n\
+             #2 reads an older value than #1 did:\n  \
+             #0 client 0: (0, Write(Some(1))) -> Done\n  \
+             #1 client 1: (0, Read) -> Value(Some(1))\n  \
+             #2 client 1: (0, Read) -> Value(None)",
+        ),
+        (&[write(0, 1), read(1, 0), read(1, 1), read(2, 1)], NO_EVIDENCE),
+        (&[write(0, 1), write(0, 1), read(0, 1)], NO_EVIDENCE),
+        (
+            &[write(0, 1).overlapping(1), read(0, 0)],
+            "call #1 cannot be checked: it overlaps call #0 of its session; give concurrent calls different sessions",
+        ),
+        (
+            &[Call::done((0, 0, RegisterOperation::Write(None)), RegisterOutcome::Done)],
+            "call #0 cannot be checked: a removal looks like a replica without the key; write a unique value in its \
+             place",
+        ),
+    ];
+    for (script, expected) in cases {
+        assert_eq!(check(script).unwrap_err().to_string(), *expected);
+    }
+}
+
+/// Up to eight calls of three sessions. If `has_retries` is false, each write has its own value.
+pub(crate) fn any_script(has_retries: bool) -> impl Strategy<Value = Vec<Call>> {
+    let session = prop_oneof![3 => Just(0), 2 => Just(1), 1 => Just(2)];
+    let call =
+        any_call((session, prop::bool::weighted(0.4), 0..100_u64).prop_map(|(session, is_write, draw)| {
+            if is_write { write(session, draw) } else { read(session, draw) }
+        }));
+    prop::collection::vec(call, 2..9).prop_map(move |mut script| {
+        let sessions: Vec<u64> = script.iter().map(|call| call.operation.0).collect();
+        let mut writes = 0;
+        for (index, call) in script.iter_mut().enumerate() {
+            if let RegisterOperation::Write(Some(value)) = &mut call.operation.2 {
+                writes += u64::from(!has_retries || writes == 0 || *value < 60);
+                *value = writes;
+            } else if let Answer::Done(RegisterOutcome::Value(value)) = &mut call.answer {
+                // Most reads have a value that was written before.
+                let draw = |draw| if draw < 90 { 1 + draw % writes.max(1) } else { writes + 1 };
+                *value = value.filter(|draw| *draw > 10 && (writes > 0 || *draw >= 90)).map(draw);
+            }
+            let next = sessions[index + 1..].iter().position(|session| *session == sessions[index]);
+            call.overlap = call.overlap.min(next.unwrap_or(usize::MAX));
+        }
+        script
+    })
+}
+
+/// A primary with a log of values, and replicas that have any prefix of it. The state also has the length of the prefix
+/// that `session` has seen.
+fn step(session: u64, (log, seen): &(Vec<u64>, usize), call: &Call) -> Vec<(Vec<u64>, usize)> {
+    let is_own = call.operation.0 == session && call.is_done();
+    match (&call.operation.2, &call.answer) {
+        (RegisterOperation::Write(Some(value)), _) => {
+            vec![([&log[..], &[*value]].concat(), if is_own { log.len() + 1 } else { *seen })]
+        }
+        (_, Answer::Done(RegisterOutcome::Value(value))) => (if is_own { *seen } else { 0 }..=log.len())
+            .filter(|length| log[..*length].last() == value.as_ref())
+            .map(|length| (log.clone(), if is_own { length } else { *seen }))
+            .collect(),
+        _ => Vec::new(),
+    }
+}
+
+fn is_valid(script: &[Call]) -> bool {
+    (0..3).all(|session| is_linearizable(script, &[], |state, call| step(session, state, call)))
+}
+
+proptest! {
+    #![proptest_config(config(3000))]
+
+    #[test]
+    fn finds_a_violation_exactly_if_no_replicas_explain_a_session(script in any_script(false)) {
+        let violations = match check(&script) {
+            Err(CheckError::Violated(violations)) => violations,
+            Ok(()) | Err(CheckError::Incomplete { .. }) => Vec::new(),
+            Err(error) => panic!("{error}"),
+        };
+        prop_assert_eq!(violations.is_empty(), is_valid(&script));
+        prop_assert!(violations.iter().all(|violation| violation.calls.len() <= 5));
+    }
+
+    #[test]
+    fn retries_cause_no_false_alarm(script in any_script(true)) {
+        let is_accepted = matches!(check(&script), Ok(()) | Err(CheckError::Incomplete { .. }));
+        prop_assert!(is_accepted || !is_valid(&script));
+    }
+}
