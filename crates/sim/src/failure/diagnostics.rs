@@ -22,6 +22,8 @@ pub(crate) struct Diagnostics {
     pub(crate) inputs: BTreeMap<String, BTreeSet<u64>>,
     /// Things that the seed does not decide.
     pub(crate) uncontrolled: BTreeSet<String>,
+    /// The parts of the history, by their names. Empty unless the events were kept.
+    pub(crate) history: Vec<(Option<String>, String)>,
     /// The CPU time of the run's thread, and of the processes of its programs.
     pub(crate) cpu_time: Duration,
 }

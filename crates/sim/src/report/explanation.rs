@@ -107,6 +107,13 @@ impl<'a> Explanation<'a> {
         for (node, name) in (0..).map(NodeId).zip(logs) {
             files.push((name, self.outputs.get(&node).map(NodeOutput::log).unwrap_or_default()));
         }
+        let history = &self.outcome.report.diagnostics.history;
+        let stem =
+            |part: Option<&String>| part.map_or_else(|| "history".to_owned(), |it| format!("history-{it}"));
+        let stems: Vec<String> = history.iter().map(|(part, _)| stem(part.as_ref())).collect();
+        for (name, (_, text)) in file_names(&stems).iter().zip(history) {
+            files.push((format!("{name}.jsonl"), text.clone()));
+        }
         files
     }
 

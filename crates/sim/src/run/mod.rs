@@ -189,7 +189,20 @@ pub(crate) fn run_one_then<E: Epilogue>(
     }
     world.shared.core.borrow_mut().diagnostics.cpu_time +=
         cpu_time::of_thread().saturating_sub(cpu_time_before);
+    keep_history(&world);
     report(plan, &world, disks)
+}
+
+/// Formats the history of a run that is being explained, even if the run has ended before its checks.
+fn keep_history(world: &SimWorld) {
+    let (format, lines) = {
+        let core = world.shared.core.borrow();
+        let history = &core.programs.sdk.history;
+        let Some(format) = history.format.clone().filter(|_| core.kernel.trace.is_keeping()) else { return };
+        (format, history.lines.clone())
+    };
+    let parts = format.0(&lines);
+    world.shared.core.borrow_mut().diagnostics.history = parts;
 }
 
 #[cfg(test)]

@@ -215,6 +215,7 @@ fn connect_observers(world: &SimWorld, test: &Test, request: &Request, reference
         if let Some(supervisor) = &test.supervisor {
             supervisor.attach(core, &test.members, reference);
         }
+        core.programs.sdk.history.format.clone_from(&test.history_format);
         let names = || test.members.iter().map(|member| member.peer.name.clone()).collect();
         core.kernel.on_incident = request.listener.as_ref().map(|listener| listener.hook(names()));
     });

@@ -40,6 +40,7 @@ use crate::scenario::date::Date;
 use crate::scenario::fault_injector::FaultContext;
 use crate::scenario::fault_plan::Chaos;
 use crate::scenario::supervisor::Supervisor;
+use crate::world::nodes::sdk::HistoryFormat;
 use samestep_oracle::{History, KvHistory, Specification};
 
 /// The definition of a test: its servers, clients, faults and checks. [`check`](crate::check) creates it once per run.
@@ -82,6 +83,7 @@ pub struct Test {
     pub(crate) injectors: Vec<(Name, Injector)>,
     pub(crate) auditors: Vec<(Name, Auditor)>,
     pub(crate) at_end: Vec<(String, EndCheck)>,
+    pub(crate) history_format: Option<HistoryFormat>,
     pub(crate) state: StateRegistry,
     pub(crate) liveness_limit: Duration,
     pub(crate) has_ext4: bool,
@@ -169,6 +171,7 @@ impl Test {
             injectors: Vec::new(),
             auditors: Vec::new(),
             at_end: Vec::new(),
+            history_format: None,
             state: StateRegistry::new(),
             liveness_limit: Duration::from_secs(120),
             has_ext4: false,

@@ -1,8 +1,10 @@
-//! The members of a test that a Compose file describes. Only samestep-compose uses this interface.
+//! The members of a test that a Compose file describes. Only samestep-compose and samestep-workloads use this
+//! interface.
 
 use std::net::IpAddr;
 use std::rc::Rc;
 
+use samestep_provider_traits::simulator::HistoryLine;
 use samestep_provider_traits::workload::Role;
 
 use crate::kernel::NodeId;
@@ -12,6 +14,7 @@ use crate::scenario::context::SimContext;
 use crate::scenario::date::Date;
 use crate::scenario::supervisor::Supervisor;
 use crate::scenario::{Node, Test};
+use crate::world::nodes::sdk::HistoryFormat;
 use crate::world::registry::BootId;
 
 /// A member that has names and an address of its own.
@@ -58,6 +61,14 @@ impl Test {
     pub fn limit_power_cuts(&mut self, count: u32) {
         self.describe(&("power cuts", count));
         self.power_cuts_max = Some(count);
+    }
+
+    /// Adds the history to each failure's directory. `format` returns the name of each part, if it has one, and its text.
+    pub fn save_history(
+        &mut self,
+        format: impl Fn(&[HistoryLine]) -> Vec<(Option<String>, String)> + 'static,
+    ) {
+        self.history_format = Some(HistoryFormat(Rc::new(format)));
     }
 
     /// Whether the test has checks or clients that its supervisor does not know.

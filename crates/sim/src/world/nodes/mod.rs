@@ -2,7 +2,7 @@
 
 pub(crate) mod code_sites;
 pub(crate) mod programs;
-mod sdk;
+pub(crate) mod sdk;
 
 use crate::kernel::Down;
 use std::net::IpAddr;

@@ -1,7 +1,8 @@
 //! The state that the executables of a run share through their messages.
 
 use std::collections::BTreeMap;
-use std::rc::Weak;
+use std::fmt;
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use samestep_provider_traits::simulator::{HistoryLine, MESSAGE_BYTES_MAX};
@@ -30,11 +31,24 @@ pub(crate) struct Sdk {
 /// The lines that processes have written to `$SAMESTEP_HISTORY`.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    lines: Vec<HistoryLine>,
+    pub(crate) lines: Vec<HistoryLine>,
     bytes: usize,
     is_judged: bool,
     /// Whether the last check of the test has run.
     is_closed: bool,
+    pub(crate) format: Option<HistoryFormat>,
+}
+
+/// Turns the lines into files for a failure's directory: the name of each part, if it has one, and its text.
+#[derive(Clone)]
+pub(crate) struct HistoryFormat(pub(crate) Rc<FormatFn>);
+
+type FormatFn = dyn Fn(&[HistoryLine]) -> Vec<(Option<String>, String)>;
+
+impl fmt::Debug for HistoryFormat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("HistoryFormat")
+    }
 }
 
 #[derive(Debug, Default)]
