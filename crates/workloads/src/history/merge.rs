@@ -3,25 +3,45 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use samestep_provider_traits::simulator::{HistoryLine, Writer};
+use serde::de::DeserializeOwned;
 use serde_json::value::{RawValue, to_raw_value};
 
 /// Gives each line the simulated time, and a `process` that no other writer uses at that time. A malformed line stays
 /// as it is, for the reader to refuse.
-pub(super) fn merge(lines: &[HistoryLine]) -> Vec<u8> {
+///
+/// With `has_sessions`, each invocation also gets a `session`, unless it states one.
+pub(super) fn merge(lines: &[&HistoryLine], has_sessions: bool) -> Vec<u8> {
     let mut clients = Clients::default();
+    let mut sessions = has_sessions.then(|| Sessions::new(lines));
     let mut history = Vec::new();
     for line in lines {
-        history.extend(rewrite(line, &mut clients).as_ref().unwrap_or(&line.text));
+        history.extend(rewrite(line, &mut clients, sessions.as_mut()).as_ref().unwrap_or(&line.text));
         history.push(b'\n');
     }
     history
 }
 
-fn rewrite(line: &HistoryLine, clients: &mut Clients) -> Option<Vec<u8>> {
-    let mut event: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(&line.text).ok()?;
+/// The value of a field of `line`, unless the line is malformed, or the field is missing or has another type.
+pub(super) fn field<T: DeserializeOwned>(line: &HistoryLine, name: &str) -> Option<T> {
+    serde_json::from_str(parse(line)?.get(name)?.get()).ok()
+}
+
+fn parse(line: &HistoryLine) -> Option<BTreeMap<String, Box<RawValue>>> {
+    serde_json::from_slice(&line.text).ok()
+}
+
+fn rewrite(line: &HistoryLine, clients: &mut Clients, sessions: Option<&mut Sessions>) -> Option<Vec<u8>> {
+    let mut event = parse(line)?;
     let stated = serde_json::from_str(event.get("process")?.get()).ok()?;
     let client = match serde_json::from_str::<String>(event.get("type")?.get()).ok()?.as_str() {
-        "invoke" => clients.invoke(line.writer, stated),
+        "invoke" => {
+            if let Some(sessions) = sessions
+                && event.get("session").is_none_or(|session| session.get() == "null")
+            {
+                event.insert("session".to_owned(), to_raw_value(&sessions.of(line.writer, stated)).ok()?);
+            }
+            clients.invoke(line.writer, stated)
+        }
         _ => clients.complete(line.writer, stated),
     };
     event.insert("process".to_owned(), to_raw_value(&client).ok()?);
@@ -67,6 +87,34 @@ impl Clients {
             self.substitutes += 1;
         }
         client
+    }
+}
+
+/// A restarted program and a program on another node may state the same `process`, but know nothing of each other's calls.
+struct Sessions {
+    /// By the stated process and its writer.
+    assigned: BTreeMap<(u64, Writer), u64>,
+    /// The values of `assigned`, and the sessions that any line states.
+    taken: BTreeSet<u64>,
+    substitutes: u64,
+}
+
+impl Sessions {
+    fn new(lines: &[&HistoryLine]) -> Self {
+        let taken = lines.iter().filter_map(|line| field(line, "session")).collect();
+        Self { assigned: BTreeMap::new(), taken, substitutes: 0 }
+    }
+
+    /// A session that no other writer has: the stated process, if possible.
+    fn of(&mut self, writer: Writer, stated: u64) -> u64 {
+        *self.assigned.entry((stated, writer)).or_insert_with(|| {
+            let mut session = stated;
+            while !self.taken.insert(session) {
+                session = FIRST_SUBSTITUTE + self.substitutes;
+                self.substitutes += 1;
+            }
+            session
+        })
     }
 }
 

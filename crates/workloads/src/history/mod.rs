@@ -1,76 +1,97 @@
 //! The checkers of the history that executables record.
 
+mod kind;
 mod merge;
+mod parts;
 
 use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::str::FromStr;
 
-use samestep_oracle::jepsen::{self, Format, ReadError, Scalar};
-use samestep_oracle::{Bank, CheckError, Isolation, Log, Registers, Set, Transactions};
-use samestep_provider_traits::simulator::{self, HistoryLine};
+use samestep_provider_traits::simulator;
 use samestep_sim::Test;
 
-/// Judges the history that executables write to the file in `$SAMESTEP_HISTORY`, as [Jepsen's JSON lines](jepsen).
+use self::kind::Kind;
+use self::parts::{Defect, Part, Parts};
+
+/// Judges the history that executables write to the file in `$SAMESTEP_HISTORY`, as
+/// [Jepsen's JSON lines](samestep_oracle::jepsen).
 ///
-/// | Name | Checker |
-/// |---|---|
-/// | `register`, `registers` | [`Registers`], without and with keys |
-/// | `set` | [`Set`] |
-/// | `log` | [`Log`] |
-/// | `bank=TOTAL` | [`Bank`] with this sum of balances |
-/// | `read-committed`, `snapshot`, `strong-snapshot`, `serializable`, `strict-serializable` | [`Transactions`] |
+/// | Name | Checker | [Options](Self::with_option) |
+/// |---|---|---|
+/// | `register`, `registers` | [`Registers`](samestep_oracle::Registers), without and with keys | |
+/// | `set` | [`Set`](samestep_oracle::Set) | `allow_stale_reads` |
+/// | `log` | [`Log`](samestep_oracle::Log) | `allow_stale_reads`, `allow_duplicates` |
+/// | `queue` | [`Queue`](samestep_oracle::Queue) | `forbid_duplicates` |
+/// | `sessions` | [`Sessions`](samestep_oracle::Sessions), with keys | |
+/// | `leases` | [`Leases`](samestep_oracle::Leases) | |
+/// | `bank=TOTAL` | [`Bank`](samestep_oracle::Bank) with this sum of balances | `allow_negative_balances` |
+/// | `read-committed`, `snapshot`, `strong-snapshot`, `serializable`, `strict-serializable` | [`Transactions`](samestep_oracle::Transactions) | `require_durability` |
 ///
 /// ```
 /// use samestep_workloads::Checker;
 ///
 /// fn define(test: &mut samestep_sim::Test) {
-///     "bank=100".parse::<Checker>().unwrap().judge(test);
+///     let bank: Checker = "bank=100".parse().unwrap();
+///     bank.with_option("allow_negative_balances").unwrap().judge(test);
 /// }
 /// ```
-#[derive(Clone, Debug)]
-pub struct Checker(Kind);
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Checker {
+    kind: Kind,
+    options: BTreeSet<&'static str>,
+}
 
-/// A text is not the name of a [`Checker`]. The message lists the names.
+/// A text is not the name of a [`Checker`], or of one of its options. The message lists the names.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{name:?} is no checker: use {}, or bank=TOTAL with an integer", NAMES.map(|(name, _)| name).join(", "))]
+#[error("{message}")]
 pub struct ParseCheckerError {
-    name: String,
+    message: String,
 }
-
-#[derive(Clone, Copy, Debug)]
-enum Kind {
-    Register,
-    Registers,
-    Set,
-    Log,
-    Bank(i64),
-    Transactions(Isolation),
-}
-
-/// The name of the check that fails, and its message.
-type Refusal = (&'static str, String);
 
 impl Checker {
+    /// Turns on an option. It has the name and the effect of a method of the checker in `samestep-oracle`.
+    pub fn with_option(mut self, option: &str) -> Result<Self, ParseCheckerError> {
+        let (name, known) = (self.kind.name(), self.kind.options());
+        let Some(option) = known.iter().find(|known| **known == option) else {
+            let message = match known {
+                [] => format!("{name} has no options: remove {option:?}"),
+                _ => format!("{option:?} is no option of {name}: use {}", known.join(" or ")),
+            };
+            return Err(ParseCheckerError { message });
+        };
+        self.options.insert(option);
+        Ok(self)
+    }
+
     /// Adds the check of the history to the end of each run, after those of [`Test::finally`].
     ///
     /// The history has the lines of all processes and nodes, in the order of their writes. A call whose process has
     /// crashed is unknown, as after `info`. The run also fails if the history is malformed or empty, or lacks the
-    /// confirmed calls that could show a violation.
+    /// confirmed calls that could show a violation. The directory of each failure has the history as `history.jsonl`.
+    ///
+    /// A call without a `session` shares its session only with the calls of the same program and the same `process`. So
+    /// a restart begins a new session.
     pub fn judge(&self, test: &mut Test) {
-        let kind = self.0;
-        let verdict = Rc::new(LazyCell::new(move || {
-            kind.check(&simulator::current().map(|simulator| simulator.judge_history()).unwrap_or_default())
-        }));
-        // Shrinking keeps the name of a check, so a violation cannot shrink to a lack of evidence.
-        for name in [WELL_FORMED, CONCLUSIVE, CONSISTENT] {
-            let verdict = Rc::clone(&verdict);
-            test.at_end(name, move |_| match &**verdict {
-                // A report indents only the first line of a failure.
-                Err((failed, message)) if *failed == name => Err(message.replace('\n', "\n    ")),
-                _ => Ok(()),
-            });
-        }
+        add_checks(vec![self.part(None)], test);
+    }
+
+    /// As [`Self::judge`], for a history whose lines each name one of `parts` in their field `part`.
+    ///
+    /// Each checker judges the lines of its part as a history of their own, which a failure's directory has as
+    /// `history-PART.jsonl`. The run fails if a line belongs to no part, or if a part has no call.
+    ///
+    /// # Panics
+    ///
+    /// If `parts` is empty.
+    pub fn judge_parts(parts: &BTreeMap<String, Self>, test: &mut Test) {
+        assert!(!parts.is_empty(), "a history needs at least one part");
+        add_checks(parts.iter().map(|(name, checker)| checker.part(Some(name.clone()))).collect(), test);
+    }
+
+    fn part(&self, name: Option<String>) -> Part {
+        Part { name, has_sessions: self.kind == Kind::Sessions, oracle: self.kind.oracle(&self.options) }
     }
 }
 
@@ -78,64 +99,26 @@ impl FromStr for Checker {
     type Err = ParseCheckerError;
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {
-        let bank = || name.strip_prefix("bank=")?.parse().ok().map(Kind::Bank);
-        let kind = NAMES.into_iter().find(|(known, _)| *known == name).map(|(_, kind)| kind);
-        kind.or_else(bank).map(Self).ok_or_else(|| ParseCheckerError { name: name.to_owned() })
+        let kind = Kind::parse(name).map_err(|message| ParseCheckerError { message })?;
+        Ok(Self { kind, options: BTreeSet::new() })
     }
 }
 
-impl Kind {
-    fn check(self, lines: &[HistoryLine]) -> Result<(), Refusal> {
-        match self {
-            Self::Register => check(&Registers::<(), Scalar>::new(), lines),
-            Self::Registers => check(&Registers::<Scalar, Scalar>::new(), lines),
-            Self::Set => check(&Set::<Scalar>::new(), lines),
-            Self::Log => check(&Log::<Scalar>::new(), lines),
-            Self::Bank(total) => check(&Bank::<Scalar>::new(total), lines),
-            Self::Transactions(isolation) => check(&Transactions::<Scalar, Scalar>::new(isolation), lines),
-        }
+fn add_checks(parts: Vec<Part>, test: &mut Test) {
+    let parts = Rc::new(Parts(parts));
+    let names = parts.check_names();
+    let for_files = Rc::clone(&parts);
+    test.save_history(move |lines| for_files.files(lines));
+    let defects: Rc<LazyCell<Vec<Defect>, _>> = Rc::new(LazyCell::new(move || {
+        parts.check(&simulator::current().map(|simulator| simulator.judge_history()).unwrap_or_default())
+    }));
+    // Shrinking keeps the name of a check, so a violation cannot shrink to a lack of evidence, or to another part.
+    for name in names {
+        let defects = Rc::clone(&defects);
+        test.at_end(&name.clone(), move |_| match defects.iter().find(|defect| defect.check == name) {
+            // A report indents only the first line of a failure.
+            Some(defect) => Err(defect.message.replace('\n', "\n    ")),
+            None => Ok(()),
+        });
     }
 }
-
-fn check(checker: &impl Format, lines: &[HistoryLine]) -> Result<(), Refusal> {
-    let recording = jepsen::read(checker, &merge::merge(lines)[..])
-        .map_err(|error| (WELL_FORMED, with_line(&error, lines)))?;
-    if recording.calls().is_empty() {
-        return Err((
-            CONCLUSIVE,
-            "the history is empty: append each call to the file in $SAMESTEP_HISTORY".to_owned(),
-        ));
-    }
-    checker.check(&recording).map_err(|error| match error {
-        CheckError::Violated(_) => (CONSISTENT, error.to_string()),
-        CheckError::Malformed { .. } => (WELL_FORMED, error.to_string()),
-        _ => (CONCLUSIVE, error.to_string()),
-    })
-}
-
-/// Quotes the line of an error, because no file has it.
-fn with_line(error: &ReadError, lines: &[HistoryLine]) -> String {
-    if let ReadError::Malformed { line, .. } = error
-        && let Some((_, line)) = (1..).zip(lines).find(|(number, _)| number == line)
-    {
-        let text = String::from_utf8_lossy(&line.text[..line.text.len().min(SHOWN_BYTES_MAX)]);
-        return format!("{error}\nThe line is {text:?}.");
-    }
-    error.to_string()
-}
-
-const NAMES: [(&str, Kind); 9] = [
-    ("register", Kind::Register),
-    ("registers", Kind::Registers),
-    ("set", Kind::Set),
-    ("log", Kind::Log),
-    ("read-committed", Kind::Transactions(Isolation::ReadCommitted)),
-    ("snapshot", Kind::Transactions(Isolation::Snapshot)),
-    ("strong-snapshot", Kind::Transactions(Isolation::StrongSnapshot)),
-    ("serializable", Kind::Transactions(Isolation::Serializable)),
-    ("strict-serializable", Kind::Transactions(Isolation::StrictSerializable)),
-];
-const WELL_FORMED: &str = "format of the history";
-const CONCLUSIVE: &str = "evidence in the history";
-const CONSISTENT: &str = "consistency of the history";
-const SHOWN_BYTES_MAX: usize = 400;
