@@ -108,7 +108,8 @@ pub(super) const ROOT: Keys =
     Keys::new("name include services networks volumes configs secrets x-samestep", "version models");
 pub(super) const INCLUDE: Keys = Keys::new("path project_directory env_file", "");
 pub(super) const SETTINGS: Keys = Keys::new(
-    "clients jobs known faults duration short_runs date disk ready timeout checker images share crash_templates",
+    "clients jobs known faults duration short_runs date disk ready timeout checker checkers images share \
+     crash_templates",
     "",
 );
 pub(super) const FAULTS: Keys = Keys::new("preset spare without power_cuts", "");

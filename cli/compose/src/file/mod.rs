@@ -29,8 +29,8 @@ use context::Context;
 pub(crate) use error::FileError;
 use error::{Location, Result, quote};
 pub(crate) use model::{
-    Condition, Disk, FaultKind, Faults, File, Healthcheck, Hook, Mount, Preset, Ready, Service, Settings,
-    Source,
+    Checkers, Condition, Disk, FaultKind, Faults, File, Healthcheck, Hook, Mount, Preset, Ready, Service,
+    Settings, Source,
 };
 use node::Node;
 pub(crate) use scalars::parse_signal;

@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use samestep_sim::FaultFamily;
+use samestep_sim::Test;
 use samestep_sim::command::{Date, Restart};
+use samestep_workloads::Checker;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct File {
@@ -129,14 +131,31 @@ pub(crate) struct Settings {
     pub(crate) ready: Option<Ready>,
     /// The simulated time for the start, and for the end after the faults. From 1 s to 24 h.
     pub(crate) timeout: Option<Duration>,
-    /// The name of the history's checker, and its location.
-    pub(crate) checker: Option<(String, String)>,
+    /// The description of `checker` or `checkers` for reports, and their value.
+    pub(crate) checker: Option<(String, Checkers)>,
     /// Archives or OCI layouts, by the names of their images.
     pub(crate) images: BTreeMap<String, PathBuf>,
     /// Existing paths of the machine that services without an image see.
     pub(crate) share: Vec<PathBuf>,
     /// Whether power cuts also hit the files of test templates.
     pub(crate) crash_templates: bool,
+}
+
+/// The judges of the history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Checkers {
+    Whole(Checker),
+    /// By the names of the parts. There is at least one.
+    Parts(BTreeMap<String, Checker>),
+}
+
+impl Checkers {
+    pub(crate) fn judge(&self, test: &mut Test) {
+        match self {
+            Self::Whole(checker) => checker.judge(test),
+            Self::Parts(parts) => Checker::judge_parts(parts, test),
+        }
+    }
 }
 
 /// Each field has the name of its key.

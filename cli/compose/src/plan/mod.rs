@@ -16,9 +16,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use samestep_sim::command::{HealthCheck, Policy, Restart, Role};
-use samestep_workloads::Checker;
 
-use crate::file::{self, Condition, File, Preset, Ready, Refusal, Selection, Service, Settings, Source};
+use crate::file::{
+    self, Checkers, Condition, File, Preset, Ready, Refusal, Selection, Service, Settings, Source,
+};
 use crate::image::Image;
 pub(crate) use container::{ContainerPlan, Health, User};
 use problems::Problems;
@@ -36,7 +37,7 @@ pub(crate) struct Plan {
     pub(crate) settings: Settings,
     /// The variables that the file uses. An unset one is `None`.
     pub(crate) variables: BTreeMap<String, Option<String>>,
-    pub(crate) checker: Option<Checker>,
+    pub(crate) checker: Option<Checkers>,
     /// An address that no container has.
     pub(crate) free_address: Ipv4Addr,
     /// The names of the disks that several containers share.
@@ -69,10 +70,7 @@ impl Plan {
             }
         };
         warnings(&file).for_each(|warning| print(&format!("warning: {warning}")));
-        let parse = |(name, location): &(String, String)| {
-            name.parse::<Checker>().map_err(|error| format!("{location}: {error}").into())
-        };
-        let checker = problems.recover(file.settings.checker.as_ref().map(parse).transpose()).flatten();
+        let checker = file.settings.checker.clone().map(|(_, checkers)| checkers);
         images::find_all(&file, variables, &mut problems);
         problems.check()?;
         samestep_guest::check_support()?;

@@ -1,5 +1,6 @@
 //! Converts the top-level `x-samestep`.
 
+mod checkers;
 mod faults;
 
 use std::collections::BTreeSet;
@@ -37,7 +38,6 @@ pub(super) fn read(context: &Context, root: &Node) -> Result<Settings> {
                 .report(at.error(format!("{} is in `clients` too; remove it from one list", quote(name))))?;
         }
     }
-    let checker = |node: &Node| Ok((node.text()?.to_owned(), node.at.to_string()));
     Ok(Settings {
         clients,
         jobs: names("jobs")?,
@@ -51,7 +51,7 @@ pub(super) fn read(context: &Context, root: &Node) -> Result<Settings> {
         disk: context.or_default(node.optional("disk", |node| node.choice(&DISKS)))?.unwrap_or_default(),
         ready: context.or_default(node.optional("ready", |node| node.choice(&READY)))?,
         timeout: context.or_default(node.optional("timeout", |node| duration(node, 24)))?,
-        checker: context.or_default(node.optional("checker", checker))?,
+        checker: context.or_default(checkers::read(context, node))?,
         images: context.or_default(images())?,
         share: context.or_default(share())?,
         crash_templates: context.or_default(node.boolean_of("crash_templates", false))?,

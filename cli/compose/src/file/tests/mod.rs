@@ -1,5 +1,6 @@
 //! Tests of the loader.
 
+mod checkers;
 mod input;
 mod projects;
 mod refusals;

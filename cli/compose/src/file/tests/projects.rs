@@ -134,7 +134,7 @@ services:
 #[test]
 fn all_settings_are_read() {
     let text = "x-samestep:
-  checker: list
+  checker: set
   clients: [b, a, b]
   jobs: [c]
   known: [is lost]
@@ -166,7 +166,7 @@ fn all_settings_are_read() {
         disk: Disk::Posix,
         ready: Some(Ready::SetupComplete),
         timeout: Some(Duration::from_secs(1)),
-        checker: Some(("list".into(), format!("{}/c.yaml:2", file.directory.display()))),
+        checker: Some(("set".into(), crate::file::Checkers::Whole("set".parse().unwrap()))),
         images: [("a:1".into(), file.directory.join("a.tar"))].into(),
         share: vec![file.directory.join("sub")],
         crash_templates: true,
