@@ -4,6 +4,7 @@ mod assertions;
 mod exits;
 mod failures;
 mod golden;
+mod histories;
 mod images;
 mod known;
 mod project;
