@@ -1,8 +1,11 @@
-//! Generated histories: one file for each checker, with a [`System`] and its rows.
+//! Generated histories: one file for each checker, with its system and its rows.
 
 mod bank;
+mod leases;
 mod log;
+mod queue;
 mod registers;
+mod sessions;
 mod set;
 mod transactions;
 
@@ -21,10 +24,19 @@ pub struct Row {
 }
 
 pub fn rows() -> Vec<Row> {
-    [registers::rows(), set::rows(), log::rows(), transactions::rows(), bank::rows()]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        registers::rows(),
+        set::rows(),
+        log::rows(),
+        transactions::rows(),
+        bank::rows(),
+        queue::rows(),
+        sessions::rows(),
+        leases::rows(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 /// A system under test, and the choices of its clients.
@@ -76,6 +88,11 @@ fn record<S: System>(system: &mut S, clients: u64, calls: usize) -> Recording<S:
         };
     }
     recording
+}
+
+/// A value that no other call has. The values do not ascend, so a checker's sort cannot profit from their order.
+const fn scattered(call: usize) -> u64 {
+    (call as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 /// Records a confirmed call after all others.
