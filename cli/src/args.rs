@@ -179,7 +179,9 @@ Keys of x-samestep:
   disk             ext4 (default) or posix
   ready            healthy or setup_complete: the start of the faults
   timeout          the limit for the start and for the end (5m)
-  checker          judges the history in $SAMESTEP_HISTORY
+  checker          judges the history in $SAMESTEP_HISTORY: a name such as queue, or a mapping
+                   such as {type: log, allow_duplicates: true}
+  checkers         one checker for each `part` of the history, such as {jobs: queue, ids: set}
   images           archives or OCI layouts, by image name
   share            paths that services without an image see
   crash_templates  true: power cuts hit the files of test commands

@@ -155,6 +155,7 @@ pub(super) fn git_paths(root: &Path, args: &[&str]) -> Result<Vec<PathBuf>, Box<
 pub(super) const READS: &[(&str, &str)] = &[
     ("cli/tests/it/failures.rs", "examples/compose-deposits"),
     ("cli/tests/it/failures.rs", "examples/compose-orders"),
+    ("cli/tests/it/histories.rs", "examples/compose-histories"),
     ("programs/fuzz/fuzz_targets/outbox_files.rs", "crates/outbox/tests/golden"),
     ("programs/fuzz/fuzz_targets/outbox_files.rs", "programs/outbox/tests/golden"),
     ("xtask/src/determinism.rs", "determinism.lock"),
