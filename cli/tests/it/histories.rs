@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use samestep_test_support::{Capability, Missing, require, size};
+use samestep_test_support::{Capability, Missing, is_long, require, size};
 use serde_json::{Value, json};
 
 use crate::project::Project;
@@ -136,7 +136,13 @@ fn the_lost_job_in_the_example_is_found_and_its_fix_passes() {
 #[test]
 fn the_broken_session_in_the_example_is_found_and_its_fix_passes() {
     let project = require!(examples("initdb -V && pg_basebackup -V"));
-    assert_found_and_fixed(&project, "session.yaml", "reads miss a write of their own session");
+    if is_long() {
+        assert_found_and_fixed(&project, "session.yaml", "reads miss a write of their own session");
+    } else {
+        // Each run creates two databases, so a search takes minutes.
+        project.write(".env", "FIXED=1");
+        project.expect("up session.yaml", 0, "PASSED");
+    }
 }
 
 #[test]
