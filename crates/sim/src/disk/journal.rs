@@ -230,7 +230,7 @@ impl Disk {
             }
         }
         for (inode, ranges) in changed {
-            ranges.iter().for_each(|range| self.log_fault(kernel, FaultFamily::TornWrite, inode, &range));
+            ranges.iter().for_each(|range| self.log_lost_bytes(kernel, inode, &range));
         }
         let mut kept = 0..records.last().map_or(0, |record| record.entry_count);
         self.tree.crash(|| kept.next().is_some())
@@ -242,6 +242,7 @@ impl Disk {
                 format!("mode of {}", self.tree.path_of(inode).display())
             });
             kernel.incident(Some(self.node), || Happened::Undone(self.tree.path_of(inode), Undone::OldMode));
+            self.note_loss(kernel, inode, || "it has an earlier mode or owner".to_owned());
         }
     }
 

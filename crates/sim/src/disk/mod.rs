@@ -44,6 +44,7 @@ use crate::kernel::{Kernel, NodeId};
 use crate::wall_clock::Clocks;
 
 use contents::{BufferPool, Flushed};
+use crash::losses::CallLog;
 use device::{Device, Load};
 use fault_budget::CorruptionMap;
 use faults::Faults;
@@ -53,12 +54,12 @@ use tree::{InodeId, Tree};
 pub use config::{CrashConfiguration, DiskFaultRates, StorageConfiguration};
 pub(crate) use crash::CrashKind;
 pub(crate) use direct::UserId;
-pub use direct::image::DiskImage;
+pub use direct::image::{DiskImage, Loss};
 pub use fault_budget::{DamageExtent, FaultBudget};
 pub use faults::DiskFault;
 pub(crate) use operation::{Completion, OperationId, Request, Response};
 use operation::{Operation, Operations, State};
-pub(crate) use tree::copy::{ImageEntry, ImageKind};
+pub use tree::copy::{ImageEntry, ImageKind};
 pub(crate) use tree::stored::StoredTree;
 
 /// The disks of all nodes, and the operations in flight.
@@ -139,6 +140,7 @@ struct Disk {
     /// The files that a new or wiped disk has.
     image: Option<Arc<Tree>>,
     users: Vec<Arc<User>>,
+    call_log: CallLog,
 }
 
 /// An open file.
@@ -204,6 +206,7 @@ impl Disks {
             has_torn_page: false,
             image: None,
             users: Vec::new(),
+            call_log: CallLog::default(),
         });
     }
 
@@ -266,6 +269,7 @@ impl Disks {
             }
             Down::CrashAndWipe => {
                 disk.wipe();
+                disk.call_log.reset(kernel.now, "the disk is wiped");
                 self.corruption.wiped(node);
             }
         }
@@ -291,6 +295,7 @@ impl Disks {
                 disk.write_back(kernel, &mut self.corruption, inode, u64::MAX, kernel.now);
             }
             disk.commit_metadata();
+            disk.call_log.reset(kernel.now, "all disks are synced");
         }
     }
 

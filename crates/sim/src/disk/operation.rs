@@ -81,6 +81,8 @@ pub(super) struct Operation {
     pub(super) state: State,
     pub(super) waker: Option<Waker>,
     pub(super) is_abandoned: bool,
+    /// Whether a crash has come before its end.
+    pub(super) is_interrupted: bool,
     /// The position among all operations, in the order in which they started.
     order: u64,
 }
@@ -190,6 +192,7 @@ impl Operation {
             state,
             waker: None,
             is_abandoned: false,
+            is_interrupted: false,
             order: 0,
         }
     }

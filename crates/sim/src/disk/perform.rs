@@ -30,11 +30,15 @@ impl Disk {
     ) -> io::Result<Response> {
         self.tree.user = operation.user.map(|user| Arc::clone(&self.users[user.0 as usize]));
         let action = self.journal_before(kernel, corruption, &operation.request);
+        let creates = kernel.faults.is_keeping() && self.creates(&operation.request);
         let outcome = self.operate(kernel, corruption, operation);
         self.tree.user = None;
         self.journal_after(kernel.now, &operation.request, action.filter(|_| outcome.is_ok()));
         record(kernel, operation, &outcome);
         if kernel.faults.is_keeping() {
+            if !operation.is_interrupted {
+                self.log_call(kernel.now, operation, creates, Some(&outcome));
+            }
             let event = kernel.trace.count() - 1;
             kernel
                 .faults

@@ -17,7 +17,8 @@ mod words;
 pub(crate) use advice::Advice;
 pub(crate) use directory::{FailureDirectory, default_root, directory_name};
 pub(crate) use explanation::Explanation;
-pub(crate) use export::{export, prepare_export};
+pub use export::{ExportedDisk, Shortfalls, prepare_export, write_entries};
+pub(crate) use export::{export, exported_disks};
 pub use timeline::Timeline;
 pub(crate) use words::counted;
 

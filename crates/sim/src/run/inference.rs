@@ -12,7 +12,7 @@ use crate::scenario::Test;
 use crate::scenario::supervisor::Uptimes;
 
 /// Makes the runs of one test, and remembers the uptimes in its run without faults.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Runner(OnceLock<Uptimes>);
 
 impl Runner {

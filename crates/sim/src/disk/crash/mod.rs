@@ -1,5 +1,6 @@
 //! Decides which unsynced data survives a power cut.
 
+pub(super) mod losses;
 mod pages;
 pub(super) mod shared;
 
@@ -63,6 +64,10 @@ impl Disk {
     ) {
         if is_crash_point(&operation.request) {
             kernel.incident(Some(self.node), || Happened::CallInterrupted(self.describe(operation)));
+        }
+        operation.is_interrupted = true;
+        if kernel.faults.is_keeping() {
+            self.log_call(kernel.now, operation, self.creates(&operation.request), None);
         }
         let changes = operation.request.changes_file() || operation.request.changes_names();
         let creates = matches!(operation.request, Request::Open { .. });
@@ -137,6 +142,8 @@ impl Disk {
         for inode in files {
             self.crash_file(kernel, corruption, inode, kind);
         }
+        self.collect_losses(kernel.now);
+        self.call_log.reset(kernel.now, "an earlier power cut");
     }
 
     fn crash_metadata<E>(&mut self, kernel: &mut Kernel<E>, kind: CrashKind) {
@@ -154,6 +161,7 @@ impl Disk {
             kernel.incident(Some(node), || {
                 let is_missing =
                     self.tree.find(&path).is_err_and(|error| error.kind() != ErrorKind::PermissionDenied);
+                self.note_lost_entry(&path, is_missing);
                 Happened::Undone(path, if is_missing { Undone::Missing } else { Undone::OldEntry })
             });
         }
@@ -199,19 +207,20 @@ impl Disk {
         contents.lose_extents(&extents);
         contents.after_crash(left.len, left.is_cut_lost, left.sectors);
         if seen_there.is_some_and(|seen| !contents.data(&regrown).eq(seen)) {
-            self.log_fault(kernel, FaultFamily::TornWrite, inode, &regrown);
+            self.log_lost_bytes(kernel, inode, &regrown);
         }
         for range in changed.iter() {
-            self.log_fault(kernel, FaultFamily::TornWrite, inode, &range);
+            self.log_lost_bytes(kernel, inode, &range);
         }
         if left.len != before {
             let range = left.len.min(before)..left.len.max(before);
-            self.log_fault(kernel, FaultFamily::TornWrite, inode, &range);
+            self.log_lost_bytes(kernel, inode, &range);
         }
         for sector in noisy {
             let range = self.sector_range(sector);
             self.mark_corrupt(corruption, inode, &range);
             self.log_fault(kernel, FaultFamily::CrashGarbage, inode, &range);
+            self.note_loss(kernel, inode, || format!("the sector at offset {} has garbage", range.start));
         }
         for sector in bad {
             self.make_unreadable(kernel, corruption, inode, sector);

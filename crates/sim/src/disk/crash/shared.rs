@@ -118,11 +118,13 @@ impl Disks {
             } else {
                 disk.keep_writebacks(|inode| written.contains(&inode));
             }
-            for inode in written {
+            for &inode in &written {
                 if disk.tree.has_file(inode) {
                     disk.crash_file(kernel, &mut self.corruption, inode, kind);
                 }
             }
+            disk.collect_losses(kernel.now);
+            disk.call_log.forget(&written, volume.last_writer == Some(node));
             disk.node = *host;
         }
     }

@@ -1,11 +1,13 @@
 //! Disks that are filled once, and from which many runs start.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::disk::tree::Tree;
 use crate::disk::tree::copy::ImageEntry;
-use crate::disk::{Disks, StoredTree};
+use crate::disk::{Disk, Disks, StoredTree};
 use crate::kernel::NodeId;
 
 /// The files of a disk, from which the servers of many runs start: see [`Node::disk`](crate::Node::disk).
@@ -17,6 +19,25 @@ pub struct DiskImage {
     tree: Arc<Tree>,
     /// Shows in a replay line whether the image has changed.
     digest: u64,
+    /// Those of the run that the image is from, if it kept its faults.
+    pub(crate) losses: Arc<[Loss]>,
+}
+
+/// A file or a directory that a power cut has changed.
+#[derive(Clone, Debug)]
+pub struct Loss {
+    /// The time of the power cut.
+    pub time: Duration,
+    /// The number of the node that lost power.
+    pub node: usize,
+    /// The path on the disk.
+    pub path: PathBuf,
+    /// The differences from the state that the program saw, in words.
+    pub effects: Vec<String>,
+    /// The last sync and the calls that it did not cover, each with the time of its return.
+    pub calls: Vec<(Duration, String)>,
+    /// Number of calls after the first that are left out.
+    pub omitted_count: usize,
 }
 
 impl DiskImage {
@@ -33,15 +54,19 @@ impl DiskImage {
     /// The inverse of [`Self::store`].
     pub(crate) fn load(stored: StoredTree, bytes: &[u8]) -> Self {
         let tree = Tree::load(stored, bytes);
-        Self { digest: tree.digest(), tree: Arc::new(tree) }
+        Self { digest: tree.digest(), tree: Arc::new(tree), losses: Arc::default() }
     }
 }
 
 impl Disks {
     /// The files of a node as its programs see them, synced or not.
     pub(crate) fn image(&self, node: NodeId) -> DiskImage {
-        let tree = &self.nodes[node.0 as usize].tree;
-        DiskImage { tree: Arc::new(tree.durable_copy(tree)), digest: tree.digest() }
+        let Disk { tree, call_log, .. } = &self.nodes[node.0 as usize];
+        DiskImage {
+            tree: Arc::new(tree.durable_copy(tree)),
+            digest: tree.digest(),
+            losses: call_log.losses[..].into(),
+        }
     }
 
     /// Fills the disk of a node that has not run yet.

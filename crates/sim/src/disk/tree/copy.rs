@@ -9,14 +9,22 @@ use super::inode::{Inode, Kind};
 use super::{ROOT, Tree};
 
 /// A directory entry with all that it names.
-pub(crate) struct ImageEntry {
+#[derive(Clone, Debug)]
+pub struct ImageEntry {
     /// Relative to the root.
-    pub(crate) path: PathBuf,
-    pub(crate) mode: u32,
-    pub(crate) kind: ImageKind,
+    pub path: PathBuf,
+    /// The permission bits.
+    pub mode: u32,
+    /// The user and the group. `None` if it was created without a user.
+    pub owner: Option<(u32, u32)>,
+    /// The type and the contents.
+    pub kind: ImageKind,
 }
 
-pub(crate) enum ImageKind {
+/// The type of an [`ImageEntry`].
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "these are the types of inode(7)")]
+pub enum ImageKind {
     Directory,
     /// `data` has the parts that are not all zeros, each with its offset. Hard links have the same `inode`.
     File {
@@ -24,9 +32,11 @@ pub(crate) enum ImageKind {
         len: u64,
         data: Vec<(u64, Vec<u8>)>,
     },
+    /// A regular file with the contents of this file of the machine. No disk has one.
+    Copy(PathBuf),
     Symlink(PathBuf),
-    /// A FIFO or a socket.
-    Special,
+    Fifo,
+    Socket,
 }
 
 impl Tree {
@@ -43,10 +53,12 @@ impl Tree {
                         ImageKind::File { inode: id, len, data: file.contents.data(&(0..len)).collect() }
                     }
                     Kind::Symlink(target) => ImageKind::Symlink(target.clone()),
-                    Kind::Fifo | Kind::Socket => ImageKind::Special,
+                    Kind::Fifo => ImageKind::Fifo,
+                    Kind::Socket => ImageKind::Socket,
                 },
             };
-            ImageEntry { path, mode: inode.stat().mode, kind }
+            let owner = inode.stat().owner.map(|owner| (owner.user, owner.group));
+            ImageEntry { path, mode: inode.stat().mode, owner, kind }
         })
     }
 
