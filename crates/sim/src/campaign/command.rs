@@ -1,6 +1,7 @@
 //! Searches and replays for the command `samestep`. They read no environment variable, and return data instead of
 //! panicking.
 
+pub(crate) mod evidence;
 mod message;
 mod pool;
 pub(crate) mod worker;
