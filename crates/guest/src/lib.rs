@@ -31,4 +31,7 @@ mod platform;
 pub use container::Container;
 pub use error::{RunError, Unsupported, WaitingThread};
 pub use platform::check_support;
+// For samestep-compose, as `service` is.
+#[doc(hidden)]
+pub use platform::{Debugger, RootFiles};
 pub use program::{Program, request, run};

@@ -2,8 +2,11 @@
 //! crate's version.
 
 use std::any::Any;
+use std::fmt;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
 
 pub use crate::platform::snapshots;
 
@@ -30,6 +33,22 @@ pub struct Service {
     pub has_init: bool,
     /// Qualifies the host name in `/etc/hosts`.
     pub domain_name: Option<String>,
+    /// Gets the lines of [`Program::strace`](crate::Program::strace) in place of the output, which is part of the run.
+    pub tracer: Option<Tracer>,
+    /// A [`Debugger`](crate::Debugger). The program must be the first of its node.
+    pub debugger: Option<Arc<dyn Any + Send + Sync>>,
+}
+
+/// Gets each system call as a line, with the monotonic time of its turn.
+#[derive(Clone)]
+pub struct Tracer(pub Arc<OnCall>);
+
+type OnCall = dyn Fn(Duration, &str) + Send + Sync;
+
+impl fmt::Debug for Tracer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Tracer")
+    }
 }
 
 /// A replacement for an entry of the root directory. As there, a change goes to the node's disk.
@@ -58,3 +77,31 @@ pub struct Mount {
     /// Whether changes fail with `EROFS`.
     pub is_read_only: bool,
 }
+
+/// An entry of [`RootFiles`](crate::RootFiles).
+#[derive(Clone, Debug)]
+pub struct RootEntry {
+    /// Its type and contents.
+    pub kind: RootKind,
+    /// Its permission bits.
+    pub mode: u32,
+    /// Its user and group. `None` if it belongs to the node's user.
+    pub owner: Option<(u32, u32)>,
+}
+
+/// The type of a [`RootEntry`].
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "these are the types of inode(7)")]
+pub enum RootKind {
+    Directory,
+    /// `source` is a path of the machine.
+    File {
+        source: PathBuf,
+        length: u64,
+    },
+    Symlink(PathBuf),
+}
+
+/// The directory of a node's disk that has a *mark* for each entry of the root that the disk replaces. A mark that is a
+/// directory leaves the root's entries in it visible. Executables cannot reach the disk's `proc`.
+pub const MARKS: &str = "proc/copied-up";

@@ -1,11 +1,18 @@
 //! Systems without simulated nodes for programs: all runs fail with the reason.
 
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Termination};
+use std::time::Duration;
 
 use samestep_provider_traits::Providers;
 
 use crate::error::{RunError, Unsupported};
 use crate::jobs::Job;
+use crate::service::{Bind, RootEntry};
 use crate::settings::Main;
 
 /// Checks whether this machine can run programs on simulated nodes. To skip a test on machines that cannot, call this
@@ -42,6 +49,36 @@ pub(crate) async fn execute<P: Providers>(
 
 pub(crate) fn exit_status(_status: i32) -> ExitStatus {
     unreachable!("no command runs on this system")
+}
+
+/// A debugger for which no program stops.
+#[derive(Debug)]
+pub struct Debugger;
+
+#[expect(missing_docs, reason = "see the version for Linux")]
+impl Debugger {
+    pub fn new(_input: File, _output: File, _start: Duration) -> Self {
+        Self
+    }
+
+    pub fn finish(&self, _text: &str, _code: u8) -> bool {
+        false
+    }
+}
+
+/// The files of a service that cannot start.
+#[derive(Debug)]
+pub struct RootFiles;
+
+#[expect(missing_docs, reason = "see the version for Linux")]
+impl RootFiles {
+    pub fn open(_directory: Option<&Path>, _binds: &[(PathBuf, Bind)]) -> io::Result<Self> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    pub fn list(&self, _directory: &Path) -> io::Result<BTreeMap<OsString, RootEntry>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// No node runs here, so there is nothing to copy.

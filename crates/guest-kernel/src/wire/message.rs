@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::{
-    Access, Decision, Errno, Handle, HeldLock, Hit, Identity, Operation, Outcome, Personality, RootDirectory,
-    SdkReport, SiteFault, SiteMode, SiteReport, User, WriteBack,
+    Access, DebuggerCommand, Decision, Errno, Handle, HeldLock, Hit, Identity, Operation, Outcome,
+    Personality, RootDirectory, SdkReport, SiteFault, SiteMode, SiteReport, Stop, User, WriteBack,
 };
 
 /// The start of a program: the first message to a process, or a part of [`Reply::Join`].
@@ -38,6 +38,8 @@ pub struct Start {
     pub may_get_commands: bool,
     /// Whether the process reports each system call.
     pub traces_calls: bool,
+    /// Whether the processes of an executable send [`Step::Stop`].
+    pub is_debugged: bool,
 }
 
 /// A program of a kernel. The first one is 0.
@@ -150,6 +152,10 @@ pub enum Step {
     FindSites(Vec<u8>, Range<u64>),
     /// The process needs a decision about a site. Time does not advance meanwhile.
     Hit(Hit),
+    /// The process waits for its debugger. Time does not advance meanwhile.
+    Stop(Box<Stop>),
+    /// The answer to [`DebuggerCommand::Read`]. The process still waits for its debugger.
+    Memory(Vec<u8>),
     /// The program has ended.
     End(ExitReason),
 }
@@ -310,6 +316,8 @@ pub enum Reply {
     Sites(Vec<Access>),
     /// The reply to [`Step::Hit`].
     Fault(Option<SiteFault>),
+    /// The reply to [`Step::Stop`] and [`Step::Memory`].
+    Debugger(DebuggerCommand),
     /// A request before any reply. The process answers it with a `Result<(), String>`, and waits again.
     Snapshot(SnapshotRequest),
 }

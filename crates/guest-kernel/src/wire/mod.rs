@@ -4,6 +4,7 @@
 //! turn's operations, waits until its deadline or event, and sends a [`Reply`]. Both sides are the same binary, so the
 //! encoding has no version.
 
+mod debugger;
 mod decision;
 mod identity;
 mod message;
@@ -15,6 +16,7 @@ mod storage;
 mod strategy;
 mod users;
 
+pub use debugger::{DebuggerCommand, Pace, Stop, StopCause, Watch};
 pub use decision::Decision;
 pub use identity::Identity;
 pub use message::{

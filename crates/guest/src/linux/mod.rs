@@ -13,12 +13,15 @@ mod sys;
 // In the test's process: the child process, the node's sockets and files, and the loop that joins them.
 mod advice;
 mod affinity;
+mod debugger;
 mod erased;
 mod execution;
 mod launcher;
 mod node;
 pub mod snapshots;
 
+pub use debugger::Debugger;
+pub use execution::RootFiles;
 pub(crate) use execution::{execute, exit_status};
 pub use launcher::check_support;
 pub(crate) use sys::{Entry, ask_test};

@@ -7,6 +7,7 @@ mod member;
 mod neighbors;
 mod registration;
 mod reporter;
+mod root_files;
 mod sdk;
 mod session;
 mod sites;
@@ -29,6 +30,7 @@ use crate::linux::sys::Entry;
 use crate::settings::Main;
 pub(super) use inputs::find_all_functions;
 use neighbors::{Kernel, Neighbors, Sharing};
+pub use root_files::RootFiles;
 
 /// Runs a program on the node of `providers`, until it ends. An executable joins the node's kernel, if there is one.
 pub(crate) fn execute(

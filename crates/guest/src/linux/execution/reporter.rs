@@ -18,6 +18,7 @@ use crate::error::{RunError, WaitingThread};
 use crate::linux::advice::Advice;
 use crate::linux::erased::Providers;
 use crate::linux::wire::{BlockedThread, Errno, ExitReason, Report, Stack, Step, Stream};
+use crate::service::Tracer;
 use crate::settings::{Main, Output, Settings};
 
 #[expect(clippy::struct_excessive_bools, reason = "the settings are independent of each other")]
@@ -25,6 +26,7 @@ pub(super) struct Reporter {
     providers: Providers,
     simulator: Option<Rc<dyn Simulator>>,
     output: Output,
+    tracer: Option<Tracer>,
     lines: Lines,
     /// The last part of standard error.
     errors: String,
@@ -77,6 +79,7 @@ impl Reporter {
             providers,
             simulator: simulator::current(),
             output,
+            tracer: settings.service.tracer.clone(),
             lines: Lines::default(),
             discarded: BTreeSet::new(),
             errors: String::new(),
@@ -106,7 +109,10 @@ impl Reporter {
                     writer.write_all(&bytes).and_then(|()| writer.flush()).map_err(RunError::Process)?;
                     self.lines.push(stream, &bytes).iter().for_each(|line| self.emit(stream, line));
                 }
-                Report::Call(line) => self.emit(Stream::Stdout, &line),
+                Report::Call(line) => match &self.tracer {
+                    Some(Tracer(on_call)) => on_call(self.providers.time().now(), &line),
+                    None => self.emit(Stream::Stdout, &line),
+                },
                 Report::Check(bytes) => self.deliver(
                     |providers| providers.apply_check(&bytes),
                     |simulator| simulator.apply_check(&bytes),

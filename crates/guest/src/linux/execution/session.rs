@@ -18,6 +18,7 @@ use super::sites::Sites;
 use super::start::Setup;
 use crate::error::RunError;
 use crate::jobs::{Inbox, Job, Slot};
+use crate::linux::debugger::Debugger;
 use crate::linux::erased::Providers;
 use crate::linux::launcher::Process;
 use crate::linux::patch::Table;
@@ -41,6 +42,7 @@ struct Session {
     rarity: Option<u32>,
     sdk: Option<Receiver>,
     sites: Option<Sites>,
+    debugger: Option<Arc<Debugger>>,
 }
 
 /// The cause that ends a wait of the kernel.
@@ -78,9 +80,23 @@ pub(super) async fn run(main: Main<Entry>, inbox: Rc<Inbox>, mut locks: LockTabl
     let members = [(id, member)].into();
     let doomed = Vec::new();
     let sdk = Receiver::new();
-    Session { process, setup, members, doomed, locks, inbox, providers, inspected, rarity: None, sdk, sites }
-        .serve()
-        .await;
+    let debugger = settings.service.debugger.clone().and_then(|it| it.downcast().ok());
+    Session {
+        process,
+        setup,
+        members,
+        doomed,
+        locks,
+        inbox,
+        providers,
+        inspected,
+        rarity: None,
+        sdk,
+        sites,
+        debugger,
+    }
+    .serve()
+    .await;
 }
 
 impl Session {
@@ -127,7 +143,18 @@ impl Session {
                 }
                 Step::FindSites(path, offsets) => Reply::Sites(self.sites().find(&path, offsets)),
                 Step::Hit(hit) => Reply::Fault(self.sites().decide(&hit)),
-                Step::Describe(_) | Step::End(_) => continue,
+                Step::Stop(stop) => {
+                    let debugger = self.debugger.as_ref().expect("only a program with a debugger must stop");
+                    match debugger.handle(&stop, &mut self.process) {
+                        Ok(reply) => reply,
+                        Err(error) => {
+                            // gdb has quit, so the whole run ends.
+                            let error = self.first_program().reporter.fail(RunError::Process(error));
+                            return self.fail_all(&io::Error::other(error.to_string()));
+                        }
+                    }
+                }
+                Step::Describe(_) | Step::Memory(_) | Step::End(_) => continue,
             };
             if let Err(error) = self.process.send(&reply) {
                 return self.fail_all(&error);

@@ -160,7 +160,8 @@ impl Setup {
             may_be_signalled: member.registration.may_signal(),
             may_get_commands: container.is_some(),
             records_stacks: self.providers.wants_places(),
-            traces_calls: settings.traces_calls,
+            traces_calls: settings.traces_calls || settings.service.tracer.is_some(),
+            is_debugged: settings.service.debugger.is_some(),
         })
     }
 

@@ -9,7 +9,6 @@ use samestep_provider_traits::simulator;
 use samestep_provider_traits::{self as traits, DirEntry, FileKind, Metadata, OpenOptions};
 
 use super::errors::number;
-use super::layer::MARKS;
 use super::mounts::{Route, changed_paths};
 use super::tasks::Task;
 use super::{Date, World};
@@ -18,6 +17,7 @@ use crate::linux::wire::{
     Attributes, DiskReply, DiskRequest, FileType, Handle, Mount, NewEntry, OpenFlags, Operation, Outcome,
     Owner, ProgramId, Stat, User, inode_by_name,
 };
+use crate::service::MARKS;
 
 impl World {
     /// Starts the task for these requests, which are done one after the other.

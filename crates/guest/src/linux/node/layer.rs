@@ -20,6 +20,7 @@ use super::disk::{as_path, attributes};
 use super::setup::FILE_BYTES_MAX;
 use crate::linux::root::{self, join};
 use crate::linux::wire::{self, FileType, Owner, RootDirectory, Stat};
+use crate::service::MARKS;
 
 /// Paths of the root, each with its status.
 type Entries = Vec<(Vec<u8>, Stat)>;
@@ -285,8 +286,6 @@ fn mark_of(path: &[u8]) -> PathBuf {
     Path::new(MARKS).join(OsStr::from_bytes(path))
 }
 
-/// Executables cannot reach the disk's `proc`.
-pub(super) const MARKS: &str = "proc/copied-up";
 const LINKS_MAX: u32 = 40;
 /// Enough for the first two levels of a distribution.
 const FINGERPRINT_ENTRIES: usize = 512;

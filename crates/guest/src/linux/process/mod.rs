@@ -18,7 +18,7 @@ use std::sync::Arc;
 use crate::linux::kernel::{self, Effect, Files, Kernel, SIGPIPE, SignalAction, ThreadId};
 use crate::linux::link::Link;
 use crate::linux::wire::{
-    BlockedThread, Decision, ExitReason, ProgramId, Reply, Report, SnapshotRequest, Stack, Start, Step,
+    BlockedThread, DebuggerCommand, Decision, ExitReason, ProgramId, Reply, Report, SnapshotRequest, Stack, Start, Step,
     Stream, Turn,
 };
 pub(crate) use dirty::{PAGE_BYTES, WINDOW_BYTES};
@@ -211,6 +211,17 @@ pub(crate) fn load(path: &[u8]) -> Vec<u64> {
     })
 }
 
+/// Sends a [`Step::Stop`] or a [`Step::Memory`], and waits for the debugger.
+pub(crate) fn ask_debugger(step: Step) -> DebuggerCommand {
+    with(|process| {
+        process.send(step);
+        match process.receive() {
+            Reply::Debugger(command) => command,
+            reply => unreachable!("the node must answer for the debugger, not with {reply:?}"),
+        }
+    })
+}
+
 /// Buffers the program's output. The node gets it at the end of the turn, or earlier if the buffer is full.
 pub(crate) fn write(stream: Stream, more: &[u8]) {
     with(|process| {
@@ -286,7 +297,8 @@ impl Process {
             | Reply::Offsets(_)
             | Reply::Sites(_)
             | Reply::Fault(_)
-            | Reply::Snapshot(_)) => {
+            | Reply::Snapshot(_)
+            | Reply::Debugger(_)) => {
                 unreachable!("the node must not answer a wait with {reply:?}")
             }
         }

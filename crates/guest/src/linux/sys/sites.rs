@@ -89,6 +89,15 @@ pub(super) fn is_in_stub(address: usize) -> bool {
     find_stub(address).is_some()
 }
 
+/// The address of the jump that replaces the instruction at `at`, or else `at`. The threads' group must be patched.
+pub(super) fn replaced_at(at: usize) -> usize {
+    let records = records(Group::Threads);
+    let earlier = &records[..records.partition_point(|record| address(Site::decode(*record)) <= at)];
+    let site = earlier.last().map(|record| Site::decode(*record));
+    site.filter(|site| fits_jump(*site) && at < address(*site) + usize::from(site.moved_length))
+        .map_or(at, address)
+}
+
 fn before_operation(index: usize, site: Site, registers: &Interrupted) {
     // A stack trace from the handler continues at this address.
     registers.set_instruction_pointer(address(site));

@@ -48,6 +48,12 @@ impl Fd {
     pub(crate) fn file(self) -> Result<FileId, Errno> {
         process::with_kernel(|kernel| kernel.file(self.0))
     }
+
+    /// `None` for a file without a name, such as a socket.
+    fn path(self) -> Option<Vec<u8>> {
+        let file = self.file().ok()?;
+        process::with_files(|files| files.named(file).ok().map(|file| file.path.clone()))
+    }
 }
 
 /// Flags, which strace lines show in hexadecimal.
@@ -416,7 +422,11 @@ macro_rules! wrappers {
     )*};
 }
 wrappers! {
-    [] Fd: |value| Self(value as i32), |own, f| if own == Self::CWD { f.write_str("AT_FDCWD") } else { own.0.fmt(f) };
+    [] Fd: |value| Self(value as i32), |own, f| match own.path() {
+        _ if own == Self::CWD => f.write_str("AT_FDCWD"),
+        Some(path) => write!(f, "{}</{}>", own.0, path.strip_prefix(b"/").unwrap_or(&path).escape_ascii()),
+        None => own.0.fmt(f),
+    };
     [] Flags: |value| Self(value as i32), |own, f| write!(f, "{:#x}", own.0);
     [] Mode: |value| Self(value as u32), |own, f| write!(f, "0{:o}", own.0);
     [T] Ptr<T>: |value| Self(value, PhantomData), |own, f| f.write_str(if own.0 == 0 { "NULL" } else { "&_" });

@@ -20,6 +20,7 @@ mod signals;
 mod threads;
 mod time;
 
+use std::cell::Cell;
 use std::io::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -27,6 +28,7 @@ use crate::linux::kernel::{FileId, Files};
 use crate::linux::process;
 use crate::linux::wire::{Errno, Report, Stack};
 use arguments::{Flags, Ptr};
+use handler::Answer;
 pub(super) use net::{encode_address, look_up};
 pub(super) use processes::{adopt_memory, execute_first};
 pub(super) use signals::{SignalInfo, deliver_fault};
@@ -40,6 +42,11 @@ pub(super) const RESTART: Errno = 512;
 /// Whether each call is reported as a line.
 pub(super) static TRACES: AtomicBool = AtomicBool::new(false);
 
+thread_local! {
+    /// Gets the signal with which the running process is about to crash.
+    pub(super) static ON_CRASH: Cell<Option<fn(u8)>> = const { Cell::new(None) };
+}
+
 /// Answers a call: its result, or an error number below zero.
 ///
 /// # Safety
@@ -52,9 +59,11 @@ pub(super) unsafe fn answer(number: i64, registers: &[u64; 6]) -> i64 {
     let answer = answer.or_else(|| fs::sdk::answer(number, registers));
     let answer = answer.unwrap_or_else(|| Err(unsupported(names::of_call(number), libc::ENOSYS)));
     if let Some(arguments) = line {
+        let arguments = with_moved_bytes(arguments, number, registers, answer);
         let result = match answer {
             // Addresses differ between processes of some machines.
             Ok(ADDRESS_MIN..) => "&_".to_owned(),
+            Ok(value @ PROGRAM_ADDRESS_MIN..) => format!("{value:#x}"),
             Ok(value) => value.to_string(),
             Err(RESTART) => "? (to be restarted)".to_owned(),
             Err(errno) => format!("-1 {}", Error::from_raw_os_error(errno)),
@@ -71,6 +80,22 @@ pub(super) unsafe fn answer(number: i64, registers: &[u64; 6]) -> i64 {
     }
     process::end_call();
     answer.unwrap_or_else(|errno| -i64::from(errno))
+}
+
+/// Shows the first bytes that a read or a write of an executable has moved, in place of their address.
+fn with_moved_bytes(arguments: String, number: i64, registers: &[u64; 6], answer: Answer) -> String {
+    use libc::{SYS_pread64, SYS_pwrite64, SYS_read, SYS_recvfrom, SYS_sendto, SYS_write};
+    let has_buffer =
+        [SYS_read, SYS_write, SYS_pread64, SYS_pwrite64, SYS_recvfrom, SYS_sendto].contains(&number);
+    let Some(count) = answer.ok().filter(|_| has_buffer && super::machine::personality().manages_memory)
+    else {
+        return arguments;
+    };
+    let count = count.cast_unsigned().min(registers[2]) as usize;
+    let shown = Ptr::checked(registers[1]).with_bytes(count.min(SHOWN_BYTES_MAX), |bytes| {
+        Ok(format!(", \"{}\"{}, ", bytes.escape_ascii(), if count > bytes.len() { "..." } else { "" }))
+    });
+    shown.map(|shown| arguments.replacen(", &_, ", &shown, 1)).unwrap_or(arguments)
 }
 
 /// Prepares the running thread of an executable for its return to the program. Ends the thread if it was killed.
@@ -149,3 +174,6 @@ const COMMON_FLAGS: i32 = libc::O_NONBLOCK | libc::O_CLOEXEC;
 /// Each report has a copy of a stack.
 const UNSUPPORTED_CALLS_MAX: usize = 64;
 const ADDRESS_MIN: i64 = 1 << 45;
+/// The kernel chooses the addresses of an executable from here on.
+const PROGRAM_ADDRESS_MIN: i64 = 1 << 44;
+const SHOWN_BYTES_MAX: usize = 64;

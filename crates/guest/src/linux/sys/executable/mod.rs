@@ -2,6 +2,7 @@
 
 mod breakpoints;
 mod counting;
+mod debugger;
 mod spin;
 mod stall;
 mod trap;
@@ -136,6 +137,7 @@ fn begin_program(start: &Start) {
         unreachable!("the program must be an executable")
     };
     calls::TRACES.store(start.traces_calls, Ordering::Relaxed);
+    debugger::begin_program(start.is_debugged);
     spin::set_limit(start.compute_limit);
     // The process may be a copy of one with another executable.
     begin_executable(None, 0);

@@ -70,6 +70,11 @@ pub(super) fn set_limit(compute_limit: Duration) {
     PATIENCE.set(if is_far_from_limit(PATIENCE_AT_START) { PATIENCE_AT_START } else { 1 });
 }
 
+/// Keeps the time that a debugger has used from counting as computation.
+pub(super) fn restart_limit() {
+    PROGRESS.set(Progress { since: cpu_time(), ..PROGRESS.get() });
+}
+
 pub(super) fn start_timer() {
     let interval = libc::timeval { tv_sec: 0, tv_usec: TICK.subsec_micros().into() };
     let timer = libc::itimerval { it_interval: interval, it_value: interval };
@@ -278,7 +283,7 @@ const PATIENCE_MAX: u32 = 32;
 const COUNTING_DIVISOR: u32 = 20;
 /// The offsets of `xmm0` to `xmm15`.
 const VECTORS: std::ops::Range<usize> = 160..416;
-const TRAP_FLAG: u64 = 0x100;
+pub(super) const TRAP_FLAG: u64 = 0x100;
 const STATUS_FLAGS: u64 = 0xCD5;
 /// Enough to go through a cycle of 500 instructions five times.
 const STEPS_MAX: u32 = 2500;

@@ -8,7 +8,7 @@ use std::ptr;
 
 use rustix::process::{Signal, getpid, kill_process};
 
-use super::{breakpoints, spin};
+use super::{breakpoints, debugger, spin};
 use crate::linux::kernel::UPTIME_AT_START;
 use crate::linux::patch::{Kind, Site, random};
 use crate::linux::process::with_kernel;
@@ -77,6 +77,9 @@ extern "C" fn handle(signal: i32, info: &SignalInfo, user: &UserContext, thread_
     }
     let mut context = Context { user: *user, thread_pointer };
     context::CURRENT.set(&raw mut context);
+    if debugger::is_on() && dispatch::in_kernel_without_call(|| debugger::enter(signal, info.code)) {
+        resume();
+    }
     // SAFETY: the context is in this frame, which never returns, and only this fiber accesses it.
     let registers = &unsafe { Interrupted::new(&raw mut context.user.registers) };
     let was_stepping = spin::stop_stepping();
@@ -171,6 +174,9 @@ fn code(at: usize) -> [u8; 5] {
 
 /// Lets the running thread continue with its context.
 fn resume() -> ! {
+    if debugger::is_on() {
+        dispatch::in_kernel_without_call(debugger::leave);
+    }
     let (context, thread_pointer) = (context::CURRENT.get(), context::with(|context| context.thread_pointer));
     dispatch::leave_kernel();
     // SAFETY: the context begins with a frame that Linux can restore. The abandoned frames own nothing.

@@ -226,6 +226,7 @@ fn send(process: u32, thread: Option<ThreadId>, signal: i32) -> Result<(), Errno
         (effect, has_crashed.then(|| kernel.process.name()))
     });
     if let Some(process) = crash.filter(|_| personality().has_processes) {
+        super::ON_CRASH.get().inspect(|on_crash| on_crash(signal));
         process::report(Report::Crashed {
             process,
             is_first: with_kernel(|kernel| kernel.is_leader(kernel.process.id)),
