@@ -27,8 +27,8 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy && rustup default stable
-      # The library that logs in LMDB are compared with. `.ci/run` installs packages only as root.
-      - run: sudo apt-get update && sudo apt-get install --yes liblmdb-dev
+      # A debugger, and the library that logs in LMDB are compared with. `.ci/run` installs packages only as root.
+      - run: sudo apt-get update && sudo apt-get install --yes gdb liblmdb-dev
       # `.ci/run` installs servers and tools with it.
       - uses: mamba-org/setup-micromamba@v2
       - run: mkdir -p programs/target/servers && sudo programs/servers/install-root musl

@@ -35,6 +35,8 @@ capabilities! {
     Cpus = "cpus",
     /// A file system that accepts `O_DIRECT`.
     DirectIo = "direct-io",
+    /// The program `gdb`.
+    Gdb = "gdb",
     /// A kernel and an architecture on which `guest` runs programs.
     Guest = "guest",
     /// Histories with known verdicts, in the directory that `SAMESTEP_HISTORIES` names.

@@ -3,7 +3,7 @@
 use crate::ci::packages::{Package, Workspace};
 use crate::ci::row::{Mode, Row};
 use crate::ci::tools::{
-    ACTIONLINT, CHROMIUM, CLIPPY, DENY, IMAGES, LAST_RELEASE, LMDB, MDBOOK, MIRI, NEXTEST, NIGHTLY,
+    ACTIONLINT, CHROMIUM, CLIPPY, DENY, GDB, IMAGES, LAST_RELEASE, LMDB, MDBOOK, MIRI, NEXTEST, NIGHTLY,
     NIGHTLY_SOURCE, ROOTS, RUSTFMT, SEMVER_CHECKS, SERVERS, VALGRIND,
 };
 
@@ -252,7 +252,7 @@ pub(super) const ROWS: &[Row] = &[
         commands: &["cargo test"],
         packages: |package| is_outer(package) && package.is_default_member && !package.is_in(NEED_SERVERS),
         filters_tests: true,
-        wants: &[CHROMIUM, SERVERS, ROOTS, IMAGES],
+        wants: &[CHROMIUM, GDB, SERVERS, ROOTS, IMAGES],
         ..OUTER
     },
     Row {

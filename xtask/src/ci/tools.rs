@@ -98,6 +98,7 @@ macro_rules! rustup {
 
 pub(super) const CHROMIUM: Tool =
     debian!("chromium", "command -v chromium || command -v chromium-browser || command -v google-chrome");
+pub(super) const GDB: Tool = debian!("gdb", "command -v gdb");
 pub(super) const LMDB: Tool = debian!("liblmdb-dev", "echo '#include <lmdb.h>' | ${CC:-cc} -E -");
 pub(super) const VALGRIND: Tool = debian!("valgrind", "command -v valgrind");
 
