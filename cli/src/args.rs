@@ -20,7 +20,7 @@ pub(crate) enum Cli {
     /// Run the system once without faults, and print its logs
     #[command(after_help = UP_HELP)]
     Up(UpArgs),
-    /// Run a failure again, or run a command inside it
+    /// Run a failure again, and look at its files, calls and variables
     #[command(after_help = REPLAY_HELP)]
     Replay(ReplayArgs),
     /// Check that the output of a command is reproducible: see `samestep check --help`
@@ -110,16 +110,28 @@ pub(crate) struct ReplayArgs {
     #[command(flatten)]
     pub(crate) project: ProjectArgs,
     /// Print the output of all services while they run
-    #[arg(long, conflicts_with = "exec")]
+    #[arg(long, conflicts_with_all = ["exec", "export", "gdb"])]
     pub(crate) logs: bool,
+    /// Write the files of all services to this new directory, with a Compose override for Docker
+    #[arg(long, value_name = "DIRECTORY", group = "look")]
+    pub(crate) export: Option<PathBuf>,
+    /// Print the system calls of this service's program, with their times and paths
+    #[arg(long, value_name = "SERVICE", group = "look")]
+    pub(crate) strace: Option<String>,
+    /// Debug this service's program in gdb, through all its restarts
+    #[arg(long, value_name = "SERVICE", groups = ["look", "program"])]
+    pub(crate) gdb: Option<String>,
+    /// Be the remote target of --gdb
+    #[arg(long, hide = true, requires = "gdb")]
+    pub(crate) serve_gdb: bool,
     /// Stop the run, heal all faults, pause the clients, and run COMMAND in this service
-    #[arg(long, value_name = "SERVICE", requires = "command")]
+    #[arg(long, value_name = "SERVICE", groups = ["look", "program"], requires = "command")]
     pub(crate) exec: Option<String>,
-    /// The time for --exec, as reports print it, such as 7.2s [default: the time of the failure]
-    #[arg(long, value_name = "TIME", value_parser = duration, requires = "exec")]
+    /// The time to look at, as reports print it, such as 7.2s [default: the last crash for --export, the start for --strace and --gdb, the failure for --exec]
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "look")]
     pub(crate) at: Option<Duration>,
-    /// The program for --exec, and its arguments; it has no input
-    #[arg(last = true, requires = "exec")]
+    /// For --exec, the program and its arguments; it has no input. For --gdb, further arguments of gdb
+    #[arg(last = true, requires = "program")]
     pub(crate) command: Vec<String>,
 }
 
@@ -148,6 +160,7 @@ Examples:
   samestep up
   samestep test compose.yaml --time 10m
   samestep replay sim-failures/1
+  samestep replay sim-failures/1 --export out
   samestep replay sim-failures/1 --at 7.2s --exec db -- psql -c 'table orders'
 
 `samestep test --help` shows a first Compose file.";
@@ -206,7 +219,16 @@ Exit codes:
 const REPLAY_HELP: &str = "\
 Examples:
   samestep replay sim-failures/1 --logs
-  samestep replay sim-failures/1 --exec db -- ls -l /data
+  samestep replay sim-failures/1 --export out
+  samestep replay sim-failures/1 --at 7.1s --strace db | grep -v epoll_wait
+  samestep replay sim-failures/1 --at 7.2s --gdb db -- -ex 'break fsync' -ex continue
   samestep replay sim-failures/1 --at 7.2s --exec db -- redis-cli keys '*'
 
-A directory has the files and profiles of its search. The exit code is 1 if the run fails, and 0 if it passes. With --exec, it is that of the command.";
+--export shows the files before any recovery, and needs no program in the image. For each file that a power cut has \
+changed, it lists the calls since its last sync. --exec boots the service first, so it shows the state after recovery.
+
+--export, --strace and --gdb do not change the run. gdb shows the thread that runs, and can only read. A breakpoint applies \
+to each process of the program, also after a restart.
+
+A directory has the files and profiles of its search. The exit code is 1 if the run fails, and 0 if it passes. With --export, it is 0. With \
+--exec and --gdb, it is that of the command or of gdb.";

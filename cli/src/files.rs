@@ -64,6 +64,11 @@ impl Files {
         Ok(())
     }
 
+    /// As [`Self::load`], for a process whose parent has printed the warnings.
+    pub(crate) fn load_quietly(&self) -> Result<Project> {
+        Ok(Project::load_all(&self.selection, &self.hidden, &mut |_| ())?)
+    }
+
     pub(crate) fn load(&self) -> Result<Project> {
         let project = Project::load_all(&self.selection, &self.hidden, &mut note)?;
         for warning in variables::changes(&self.variables, &project) {
@@ -76,6 +81,20 @@ impl Files {
     pub(crate) fn overview(&self, project: &Project) -> Vec<String> {
         let files = format!("files: {}", texts(&self.selection.files).join(", "));
         [files].into_iter().chain(project.overview()).map(|line| format!("  {line}")).collect()
+    }
+
+    /// The options of `docker compose` that select the project, each after a space.
+    pub(crate) fn options(&self) -> String {
+        let Selection { files, env_files, profiles } = &self.selection;
+        let options = (files.iter().map(|path| format!(" -f {}", word(path))))
+            .chain(env_files.iter().map(|path| format!(" --env-file {}", word(path))))
+            .chain(profiles.iter().map(|name| format!(" --profile {}", word(name.as_ref()))));
+        options.collect()
+    }
+
+    /// The directory in which relative paths of the Compose files begin.
+    pub(crate) fn directory(&self) -> &Path {
+        self.selection.files[0].parent().filter(|it| *it != Path::new("")).unwrap_or(Path::new("."))
     }
 
     pub(crate) fn default_output(&self) -> PathBuf {
@@ -99,14 +118,23 @@ impl Files {
         record["profiles"] = profiles.clone().into();
         record["hidden"] = texts(&self.hidden).into();
         record["variables"] = variables::record(project);
-        let options = (files.iter().map(|path| format!(" -f {}", word(path))))
-            .chain(env_files.iter().map(|path| format!(" --env-file {}", word(path))))
-            .chain(profiles.iter().map(|name| format!(" --profile {}", word(name.as_ref()))));
         Ok(Output {
             directory,
-            replayer: format!("samestep replay{}", options.collect::<String>()),
+            replayer: format!("samestep replay{}", self.options()),
             files: vec![(RECORD.to_owned(), format!("{record:#}\n"))],
         })
+    }
+}
+
+/// Hides a new path from later replays of a failure's directory. A service that mounts the project would see it.
+pub(crate) fn hide_from_failure(failure: &Path, new: &Path) {
+    let path = failure.join(RECORD);
+    let (Ok(mut record), Ok(new)) = (read_json(&path), new.canonicalize()) else { return };
+    let Some(hidden) = record.get_mut("hidden").and_then(Value::as_array_mut) else { return };
+    let new = new.display().to_string().into();
+    if !hidden.contains(&new) {
+        hidden.push(new);
+        let _read_only = fs::write(path, format!("{record:#}\n"));
     }
 }
 

@@ -5,7 +5,9 @@
 #![forbid(unsafe_code)]
 
 mod args;
+mod evidence;
 mod files;
+mod gdb;
 mod replay;
 mod report;
 mod search;

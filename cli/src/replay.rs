@@ -5,15 +5,29 @@ use std::path::{Path, PathBuf};
 use samestep_compose::Exec;
 use samestep_sim::command::replay;
 
-use crate::Result;
 use crate::args::ReplayArgs;
 use crate::files::{Files, read_json};
 use crate::terminal::{files_text, log_printer, note, print};
+use crate::{Result, evidence, gdb};
 
 /// Returns the exit code.
 pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
     let (files, line, directory) = find(&args)?;
-    let project = files.load()?;
+    let project = if args.serve_gdb { files.load_quietly() } else { files.load() }?;
+    if let Some(service) = &args.gdb {
+        return if args.serve_gdb {
+            gdb::serve(&project, &line, service, args.at)
+        } else {
+            gdb::start(project, service, &args.command)
+        };
+    }
+    if let Some(service) = &args.strace {
+        return evidence::strace(&project, &line, service, args.at, args.logs);
+    }
+    if let Some(directory) = &args.export {
+        return evidence::export((&files, &project), (args.failure.as_ref(), &line), directory, args.at)
+            .map(|()| 0);
+    }
     if let Some(service) = args.exec {
         return project.exec(&line, &Exec { at: args.at, service, words: args.command }, note);
     }

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::path::Path;
 
-use samestep_sim::command::{ExplainedRun, Listener};
+use samestep_sim::command::{ExplainedRun, Listener, LogLine};
 
 /// Prints a result. If the reader has gone, the exit code and the files still have it.
 pub(crate) fn print(text: &str) {
@@ -43,14 +43,16 @@ pub(crate) fn counted(count: usize, noun: &str) -> String {
 
 /// Prints the lines of all logs while a run happens.
 pub(crate) fn log_printer() -> Listener {
-    Listener::new(|line| {
-        print(&format!(
-            "{:<12} {:>8.3}s  {}",
-            line.node,
-            line.time.as_secs_f64(),
-            line.text.replace('\t', "    ")
-        ));
-    })
+    Listener::new(print_log_line)
+}
+
+pub(crate) fn print_log_line(line: LogLine<'_>) {
+    print(&format!(
+        "{:<12} {:>8.3}s  {}",
+        line.node,
+        line.time.as_secs_f64(),
+        line.text.replace('\t', "    ")
+    ));
 }
 
 /// The files to look at next. Empty if the run has none.

@@ -26,7 +26,7 @@ use samestep_sim::command::Snapshots;
 pub use crate::file::Selection;
 use crate::plan::Plan;
 #[doc(hidden)]
-pub use crate::run::inspect::Exec;
+pub use crate::run::inspect::{Exec, Exported, Replay};
 
 /// The services of a Compose file, with their images and test templates.
 #[derive(Clone, Debug)]
@@ -105,6 +105,17 @@ impl Project {
     /// Runs a command in the run of a replay line. Returns its exit code.
     pub fn exec(&self, line: &str, exec: &Exec, print: fn(&str)) -> Result<u8, Box<dyn Error>> {
         exec.run(&self.plan, line, print)
+    }
+
+    /// Makes the run of a replay line, for a look inside it.
+    pub fn replay(&self, line: &str) -> Result<Replay, Box<dyn Error>> {
+        Replay::new(&self.plan, line)
+    }
+
+    /// The name of a replica or of a service's first one, and the directory of its unpacked image.
+    pub fn container(&self, service: &str) -> Result<(&str, Option<&Path>), Box<dyn Error>> {
+        let container = &self.plan.containers[run::inspect::find(&self.plan, service)?];
+        Ok((&container.name, container.root.image.as_ref().map(|image| &*image.root)))
     }
 }
 

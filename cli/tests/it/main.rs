@@ -1,7 +1,9 @@
 //! Runs the command `samestep` on small projects, most of which consist of shell scripts.
 
 mod assertions;
+mod debugger;
 mod exits;
+mod export;
 mod failures;
 mod golden;
 mod histories;

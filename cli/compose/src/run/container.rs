@@ -5,10 +5,11 @@ use std::cell::{Cell, RefCell};
 use std::future::pending;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
-use samestep_guest::service::Service;
-use samestep_guest::{Program, RunError};
+use samestep_guest::service::{Service, Tracer};
+use samestep_guest::{Debugger, Program, RunError};
 use samestep_provider_traits::TimeProvider;
 use samestep_sim::SimContext;
 use samestep_sim::command::Role;
@@ -39,6 +40,14 @@ pub(super) struct State {
     pub(super) is_running: Cell<bool>,
     /// Number of times that its program has ended or was killed.
     pub(super) end_count: Cell<u32>,
+    pub(super) observers: RefCell<Observers>,
+}
+
+/// The observers of the main program of a container.
+#[derive(Clone, Default)]
+pub(super) struct Observers {
+    pub(super) tracer: Option<Tracer>,
+    pub(super) debugger: Option<Arc<Debugger>>,
 }
 
 /// Marks a container as running, until its program ends or a crash drops its task.
@@ -97,7 +106,10 @@ impl Container {
         let conductor = self.system.conductor();
         let volumes = (0..self.system.plan.volumes.len()).map(|index| conductor.volume(index));
         let disks = [*conductor.storage()].into_iter().chain(volumes);
+        let Observers { tracer, debugger } = self.state().observers.borrow().clone();
         let service = Service {
+            tracer,
+            debugger: debugger.map(|it| it as _),
             binds: plan.root.binds.clone().into_iter().collect(),
             mounts,
             remote_disks: disks.map(|disk| Rc::new(disk) as Rc<dyn Any>).collect(),

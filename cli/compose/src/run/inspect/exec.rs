@@ -11,9 +11,10 @@ use samestep_provider_traits::TaskProvider;
 use samestep_sim::SimWorld;
 use samestep_sim::command::{Inspection, inspect};
 
-use super::container::Container;
-use super::{MOMENT, SIGKILL, define, until};
+use super::find;
 use crate::plan::Plan;
+use crate::run::container::Container;
+use crate::run::{MOMENT, SIGKILL, define, until};
 
 /// A command whose output goes to that of this process.
 #[derive(Clone, Debug)]
@@ -28,12 +29,7 @@ pub struct Exec {
 
 impl Exec {
     pub(crate) fn run(&self, plan: &Arc<Plan>, line: &str, print: fn(&str)) -> Result<u8, Box<dyn Error>> {
-        let found =
-            plan.containers.iter().position(|it| it.name == self.service || it.service.name == self.service);
-        let index = found.ok_or_else(|| {
-            let names: Vec<&str> = plan.containers.iter().map(|it| it.name.as_str()).collect();
-            format!("the project has no service {:?}: use one of {}", self.service, names.join(", "))
-        })?;
+        let index = find(plan, &self.service)?;
         let result = Arc::new(OnceLock::new());
         let warnings = inspect(line, &|test| {
             let container = define(plan, test).container(index);
