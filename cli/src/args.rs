@@ -105,7 +105,7 @@ pub(crate) struct TestArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ReplayArgs {
-    /// The directory of a failure, such as sim-failures/1; or a replay line; or the seed of any run
+    /// The directory of a failure, such as sim-failures/1; or a replay line; or any seed
     pub(crate) failure: String,
     #[command(flatten)]
     pub(crate) project: ProjectArgs,
@@ -177,7 +177,7 @@ A first file. A service without `image` runs programs of this machine:
   x-samestep:
     clients: [client]
 
-Faults act for 30 simulated seconds. A client should work for that time, retry after errors, then check its data, and \
+Faults act for 30 simulated seconds, or less in a short run. A client should work for $SAMESTEP_FAULT_SECONDS, retry after errors, then check its data, and \
 exit with 0 if all is well. Jobs end before that. All other services are servers, which crash. Assertions of the Antithesis SDKs and test \
 templates in /opt/antithesis/test/v1 are checks too.
 
@@ -187,7 +187,8 @@ Keys of x-samestep:
   known            texts of causes that are counted, but fail nothing
   faults           datacenter (default), swarm or none; or a mapping such as
                    {preset: swarm, spare: [db], without: [clock], power_cuts: 1}
-  duration         the time with faults (30s)
+  duration         the time with faults in a full run (30s)
+  short_runs       false: all runs are full
   date             the day on which the clocks begin, such as 2031-07-24 (the next midnight of UTC)
   disk             ext4 (default) or posix
   ready            healthy or setup_complete: the start of the faults

@@ -18,7 +18,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use samestep_guest::service::snapshots;
+use samestep_guest::snapshots;
 use samestep_sim::Test;
 use samestep_sim::command::Snapshots;
 

@@ -31,6 +31,8 @@ mod platform;
 pub use container::Container;
 pub use error::{RunError, Unsupported, WaitingThread};
 pub use platform::check_support;
+#[doc(hidden)]
+pub use platform::snapshots;
 // For samestep-compose, as `service` is.
 #[doc(hidden)]
 pub use platform::{Debugger, RootFiles};

@@ -8,8 +8,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use crate::platform::snapshots;
-
 /// The settings that [`Program`](crate::Program) has no method for. Paths of the node are absolute and have no links.
 #[derive(Clone, Debug, Default)]
 pub struct Service {

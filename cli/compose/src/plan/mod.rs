@@ -17,9 +17,7 @@ use std::time::Duration;
 
 use samestep_sim::command::{HealthCheck, Policy, Restart, Role};
 
-use crate::file::{
-    self, Checkers, Condition, File, Preset, Ready, Refusal, Selection, Service, Settings, Source,
-};
+use crate::file::{self, Condition, File, Preset, Ready, Refusal, Selection, Service, Settings, Source};
 use crate::image::Image;
 pub(crate) use container::{ContainerPlan, Health, User};
 use problems::Problems;
@@ -37,7 +35,6 @@ pub(crate) struct Plan {
     pub(crate) settings: Settings,
     /// The variables that the file uses. An unset one is `None`.
     pub(crate) variables: BTreeMap<String, Option<String>>,
-    pub(crate) checker: Option<Checkers>,
     /// An address that no container has.
     pub(crate) free_address: Ipv4Addr,
     /// The names of the disks that several containers share.
@@ -70,7 +67,6 @@ impl Plan {
             }
         };
         warnings(&file).for_each(|warning| print(&format!("warning: {warning}")));
-        let checker = file.settings.checker.clone().map(|(_, checkers)| checkers);
         images::find_all(&file, variables, &mut problems);
         problems.check()?;
         samestep_guest::check_support()?;
@@ -95,7 +91,6 @@ impl Plan {
             templates,
             settings: file.settings,
             variables: file.variables,
-            checker,
             free_address,
             volumes,
             _scratch: scratch,

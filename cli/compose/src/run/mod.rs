@@ -74,7 +74,7 @@ pub(crate) fn define(plan: &Arc<Plan>, test: &mut Test) -> Rc<System> {
         test.ext4_disks();
     }
     test.liveness_limit(conductor::time_max(plan));
-    if let Some(checker) = &plan.checker {
+    if let Some((_, checker)) = &plan.settings.checker {
         checker.judge(test);
     }
     system

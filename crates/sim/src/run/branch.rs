@@ -64,7 +64,7 @@ impl Course {
         })
     }
 
-    /// Ends a shared start. Everything that a seed or a tape decides is drawn anew.
+    /// Ends a shared start. Everything that a seed or a tape decides is drawn again.
     pub(super) fn branch(&self, branch: Branch, supervisor: &Supervisor) {
         let request = self.offer_snapshot(|current, next| {
             let has_config =

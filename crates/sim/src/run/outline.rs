@@ -8,7 +8,7 @@ use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape, branch_key};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Outline {
     /// The seed of a *shared start*. It decides everything until the services are ready, and the run's own seed and
-    /// tape decide the rest. So many runs can continue one snapshot.
+    /// tape decide the rest. One snapshot can then serve many runs.
     pub(crate) start: Option<u64>,
     /// The time of the workload in a short run, in whole seconds.
     pub(crate) length: Option<Duration>,

@@ -162,6 +162,7 @@ fn all_settings_are_read() {
             power_cuts: Some(2),
         },
         duration: Some(Duration::from_secs(3600)),
+        short_runs: None,
         date: samestep_sim::command::Date::parse("2031-07-24"),
         disk: Disk::Posix,
         ready: Some(Ready::SetupComplete),

@@ -18,8 +18,8 @@ use std::sync::Arc;
 use crate::linux::kernel::{self, Effect, Files, Kernel, SIGPIPE, SignalAction, ThreadId};
 use crate::linux::link::Link;
 use crate::linux::wire::{
-    BlockedThread, DebuggerCommand, Decision, ExitReason, ProgramId, Reply, Report, SnapshotRequest, Stack, Start, Step,
-    Stream, Turn,
+    BlockedThread, DebuggerCommand, Decision, ExitReason, ProgramId, Reply, Report, SnapshotRequest, Stack,
+    Start, Step, Stream, Turn,
 };
 pub(crate) use dirty::{PAGE_BYTES, WINDOW_BYTES};
 pub(crate) use page_cache::{PageCache, PageCaches};

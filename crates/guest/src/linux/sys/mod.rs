@@ -34,7 +34,6 @@ mod sites;
 
 // The start of a process.
 mod entry;
-pub(crate) mod fork;
 mod server;
 mod stack;
 mod startup;

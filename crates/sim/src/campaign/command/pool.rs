@@ -41,7 +41,7 @@ impl<'a> Pool<'a> {
     pub(super) fn stop_using(&self, reason: &str) {
         if self.idle().take().is_some() {
             print_now(format_args!(
-                "warning: each run now starts the system anew, without snapshots: {reason}"
+                "warning: each run now starts the system itself, without snapshots: {reason}"
             ));
         }
         self.has_changed.notify_all();

@@ -12,7 +12,7 @@ use crate::run::branch::Snapshotter;
 use crate::run::fresh_thread::mark_thread_fresh;
 use crate::run::request::{Request, Scenario};
 
-/// The functions of `samestep_guest::service::snapshots`, which describes them.
+/// The functions of `samestep_guest::snapshots`, which describes them.
 #[derive(Clone, Copy, Debug)]
 #[expect(missing_docs, reason = "see above")]
 pub struct Snapshots {
@@ -53,7 +53,7 @@ impl Worker {
         Request { snapshotter: Some(Arc::clone(self) as _), ..job.into_request() }
     }
 
-    /// If a child dies, nobody knows whether it has replied. So the whole chain ends, which the search notices.
+    /// A child that dies may or may not have replied. So the whole chain ends, which the search notices.
     fn branch(&self) -> bool {
         (self.snapshots.branch)().unwrap_or_else(|_| (self.snapshots.exit)(1))
     }

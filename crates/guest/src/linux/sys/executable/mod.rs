@@ -3,6 +3,7 @@
 mod breakpoints;
 mod counting;
 mod debugger;
+mod snapshot;
 mod spin;
 mod stall;
 mod trap;
@@ -20,7 +21,7 @@ use super::machine::context::{self, Context};
 use super::machine::fibers::{self, Hooks};
 pub(crate) use super::machine::hosts::SIGNAL_EXIT_CODES;
 use super::machine::memory::{self, Request};
-use super::machine::{hosts, snapshot, vdso};
+use super::machine::{hosts, vdso};
 use super::{calls, heap, image, sites};
 use crate::linux::kernel::{Exit, Next, ThreadId};
 use crate::linux::link::Link;
@@ -36,6 +37,7 @@ struct Shared {
     /// The tables of sites, by the machine's path of their executable.
     tables: RefCell<BTreeMap<Vec<u8>, OwnedFd>>,
     has_several_threads: Cell<bool>,
+    snapshots: snapshot::Snapshots,
 }
 
 thread_local! {
@@ -59,6 +61,7 @@ pub(super) fn run(mut link: Link, start: &Start, table: Option<OwnedFd>) -> ! {
         shared().tables.borrow_mut().insert(sites.executable.clone(), table);
     }
     trap::install();
+    hosts::ON_INTERRUPT.get_or_init(|| snapshot::follow_order);
     let first = with_kernel(|kernel| {
         let first = kernel.add_thread(None);
         assert_eq!(kernel.choose(), Next::Run(first), "the only thread must run first");

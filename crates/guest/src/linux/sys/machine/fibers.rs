@@ -11,7 +11,6 @@ use std::rc::Rc;
 use super::context::{self, Context, SignalStack, VECTOR_BYTES_MAX};
 use super::hosts::{self, Turn};
 use super::memory::forward_to_host;
-use super::snapshot::Snapshots;
 use crate::linux::kernel::ThreadId;
 use crate::linux::sys::registers::PAGE_BYTES;
 use crate::linux::wire::Errno;
@@ -34,7 +33,6 @@ struct Fibers {
     all: RefCell<BTreeMap<ThreadId, Rc<Fiber>>>,
     running: RefCell<Rc<Fiber>>,
     hooks: Hooks,
-    snapshots: Snapshots,
 }
 
 struct Fiber {
@@ -63,8 +61,7 @@ pub(in crate::linux::sys) fn start(first: ThreadId, hooks: Hooks) -> ! {
     let stack = host.take_stack().expect("the first thread must get a stack");
     let fiber = Fiber::new(first, host, stack, prepare_stack(stack, &Context::default()));
     let all = RefCell::new(BTreeMap::from([(first, Rc::clone(&fiber))]));
-    let fibers = Fibers { all, running: RefCell::new(fiber), hooks, snapshots: Snapshots::default() };
-    FIBERS.set(Some(Box::leak(Box::new(fibers))));
+    FIBERS.set(Some(Box::leak(Box::new(Fibers { all, running: RefCell::new(fiber), hooks }))));
     (hooks.begin_host)();
     run_without_return()
 }
@@ -73,12 +70,8 @@ pub(in crate::linux::sys) fn hooks() -> Hooks {
     fibers().hooks
 }
 
-pub(super) fn snapshots() -> &'static Snapshots {
-    &fibers().snapshots
-}
-
 /// The turns of all hosts but the running one.
-pub(super) fn other_turns() -> BTreeSet<*const Turn> {
+pub(in crate::linux::sys) fn other_turns() -> BTreeSet<*const Turn> {
     let all = fibers().all.borrow();
     all.values().map(|fiber| &raw const fiber.host.borrow().turn).filter(|turn| *turn != locate().1).collect()
 }

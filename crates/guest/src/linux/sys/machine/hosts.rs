@@ -1,6 +1,7 @@
 //! The machine's processes. One runs at a time, and the others wait for their futex.
 
 use std::io;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::process::{
@@ -9,32 +10,34 @@ use rustix::process::{
 use rustix::thread::futex;
 
 use super::memory::forward_to_host;
-use super::snapshot;
 use crate::linux::wire::Errno;
 
 /// The futex word on which a process waits for its turn. It is in the shared heap.
 #[derive(Default)]
-pub(super) struct Turn(AtomicU32);
+pub(in crate::linux::sys) struct Turn(AtomicU32);
+
+/// Set before the first fork.
+pub(in crate::linux::sys) static ON_INTERRUPT: OnceLock<fn()> = OnceLock::new();
 
 /// The exit codes of a supervisor begin here. The rest is the signal that ended one of its children.
 pub(crate) const SIGNAL_EXIT_CODES: i32 = 128;
 
 impl Turn {
     /// Lets the process run. From here on, the caller must not touch the kernel's state.
-    pub(super) fn give(&self) {
+    pub(in crate::linux::sys) fn give(&self) {
         self.wake(RUNS);
     }
 
-    /// Like [`Self::give`], but the process follows the order of a snapshot, and then waits again.
-    pub(super) fn interrupt(&self) {
-        self.wake(HAS_ORDER);
+    /// Like [`Self::give`], but the process calls [`ON_INTERRUPT`], and then waits again.
+    pub(in crate::linux::sys) fn interrupt(&self) {
+        self.wake(IS_INTERRUPTED);
     }
 
-    pub(super) fn take(&self) {
+    pub(in crate::linux::sys) fn take(&self) {
         loop {
             match self.0.swap(WAITS, Ordering::Acquire) {
                 RUNS => return,
-                HAS_ORDER => snapshot::follow_order(),
+                IS_INTERRUPTED => ON_INTERRUPT.get().expect("an interrupt must have a handler")(),
                 _ => _ = futex::wait(&self.0, futex::Flags::empty(), WAITS, None),
             }
         }
@@ -48,7 +51,7 @@ impl Turn {
 
 const WAITS: u32 = 0;
 const RUNS: u32 = 1;
-const HAS_ORDER: u32 = 2;
+const IS_INTERRUPTED: u32 = 2;
 
 /// Returns in a child. The calling process becomes the parent of all processes of the node, and reaps them.
 ///
@@ -69,11 +72,11 @@ pub(in crate::linux::sys) fn supervise() -> io::Result<()> {
 }
 
 /// Forks another child of the supervisor. Returns whether this is the new process.
-pub(super) fn fork() -> Result<bool, Errno> {
+pub(in crate::linux::sys) fn fork() -> Result<bool, Errno> {
     clone(libc::CLONE_PARENT, getppid().ok_or(libc::EAGAIN)?)
 }
 
-pub(crate) fn exit(code: i32) -> ! {
+pub(in crate::linux::sys) fn exit(code: i32) -> ! {
     // SAFETY: _exit(2) has no conditions.
     unsafe { libc::_exit(code) }
 }

@@ -8,7 +8,6 @@ pub(super) mod context;
 pub(super) mod fibers;
 pub(super) mod hosts;
 pub(super) mod memory;
-pub(super) mod snapshot;
 pub(super) mod vdso;
 
 use std::sync::OnceLock;

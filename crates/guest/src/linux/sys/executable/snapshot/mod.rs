@@ -18,9 +18,10 @@ use std::os::fd::RawFd;
 
 use rustix::thread::{CpuSet, sched_setaffinity};
 
-use super::fibers;
-use super::hosts::{self, Turn};
+use super::{begin_host, shared};
 use crate::linux::sys::heap;
+use crate::linux::sys::machine::fibers;
+use crate::linux::sys::machine::hosts::{self, Turn};
 use crate::linux::wire::SnapshotRequest;
 use backup::{Backup, Extent};
 use descriptors::Descriptors;
@@ -66,7 +67,7 @@ struct Launch {
 
 /// Handles a request in the running host. Each restore returns from the call that has saved its snapshot. After an
 /// error, the node must not go on.
-pub(in crate::linux::sys) fn handle(request: SnapshotRequest) -> Result<(), String> {
+pub(super) fn handle(request: SnapshotRequest) -> Result<(), String> {
     match request {
         SnapshotRequest::Save => save().map_err(|error| error.to_string()),
         SnapshotRequest::Restore { index, processor } => restore(index, processor),
@@ -75,7 +76,7 @@ pub(in crate::linux::sys) fn handle(request: SnapshotRequest) -> Result<(), Stri
 
 /// Follows an order in a host that waits for its turn. Returns only in live copies.
 pub(super) fn follow_order() {
-    let snapshots = fibers::snapshots();
+    let snapshots = &shared().snapshots;
     let Order::Keep(index) = snapshots.order.get() else { leave() };
     let snapshot = *snapshots.stack.borrow().last().expect("a keeper must have a snapshot");
     let saved = Mappings::save(&snapshot.backup, &mut snapshot.saved.borrow_mut());
@@ -87,7 +88,7 @@ pub(super) fn follow_order() {
 }
 
 fn save() -> io::Result<()> {
-    let (snapshots, others) = (fibers::snapshots(), fibers::other_turns());
+    let (snapshots, others) = (&shared().snapshots, fibers::other_turns());
     let backup = Backup::new()?;
     snapshots.descriptors.borrow_mut().insert(backup.descriptor());
     let mut saved = Vec::new();
@@ -119,7 +120,7 @@ fn save() -> io::Result<()> {
 
 /// Ends the live hosts and the keepers of later snapshots. The caller goes last.
 fn restore(index: usize, processor: Option<usize>) -> ! {
-    let snapshots = fibers::snapshots();
+    let snapshots = &shared().snapshots;
     for turn in fibers::other_turns() {
         // SAFETY: the host has a fiber, and no fiber runs.
         give_order(Order::Exit, || unsafe { &*turn }.interrupt());
@@ -134,7 +135,7 @@ fn restore(index: usize, processor: Option<usize>) -> ! {
 }
 
 fn give_order(order: Order, wake: impl FnOnce()) {
-    let snapshots = fibers::snapshots();
+    let snapshots = &shared().snapshots;
     snapshots.order.set(order);
     wake();
     snapshots.done.take();
@@ -142,7 +143,7 @@ fn give_order(order: Order, wake: impl FnOnce()) {
 
 fn wait_for_launch(turn: &Turn) -> Launch {
     turn.take();
-    let Order::Copy(launch) = fibers::snapshots().order.get() else { leave() };
+    let Order::Copy(launch) = shared().snapshots.order.get() else { leave() };
     launch
 }
 
@@ -160,13 +161,13 @@ fn fork_copy(snapshot: &Snapshot, mappings: &Mappings, launch: Launch) -> bool {
     let is_copy = hosts::fork().expect("a keeper must fork");
     if is_copy {
         mappings.wipe_on_fork_again().expect("a copy must have the mappings of its keeper");
-        (fibers::hooks().begin_host)();
+        begin_host();
     }
     is_copy
 }
 
 fn leave() -> ! {
-    fibers::snapshots().done.give();
+    shared().snapshots.done.give();
     hosts::exit(0)
 }
 

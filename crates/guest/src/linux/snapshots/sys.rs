@@ -6,14 +6,12 @@ use std::{fs, io, thread};
 
 use rustix::process::{Pid, Signal, getpid, getppid, set_parent_process_death_signal};
 
-pub(crate) use super::machine::hosts::exit;
-
 /// Returns the id of the child, or `None` in the child. Linux kills the child when the calling thread ends.
 ///
 /// # Errors
 ///
 /// Also if the process has another thread, whose locks would never be released in the child.
-pub(crate) fn fork() -> io::Result<Option<Pid>> {
+pub(super) fn fork() -> io::Result<Option<Pid>> {
     wait_until_alone()?;
     let parent = getpid();
     // SAFETY: the process has one thread.
@@ -26,8 +24,14 @@ pub(crate) fn fork() -> io::Result<Option<Pid>> {
     }
 }
 
+/// Ends the process, and runs none of the handlers that it has inherited.
+pub(super) fn exit(code: u8) -> ! {
+    // SAFETY: _exit(2) has no conditions.
+    unsafe { libc::_exit(code.into()) }
+}
+
 /// Returns free memory to Linux. The time of a fork grows with the resident memory.
-pub(crate) fn trim_heap() {
+pub(super) fn trim_heap() {
     // SAFETY: malloc_trim(3) has no conditions.
     unsafe { libc::malloc_trim(0) };
 }

@@ -3,12 +3,13 @@
 //! The disks and the network are memory of the test's process, so a fork copies them. Each node [saves](save) its own
 //! processes. A process that has a snapshot must not go on with its run: it only makes [branches](branch).
 
+mod sys;
+
 use std::sync::Once;
 
 use rustix::io::retry_on_intr;
 use rustix::process::{Pid, WaitOptions, getpid, set_child_subreaper, wait, waitpid};
 
-use crate::linux::sys::fork;
 use crate::linux::{affinity, execution, launcher};
 
 /// Forks a worker, whose nodes are independent of those of this process. Returns its id, or `None` in the worker. The
@@ -18,9 +19,9 @@ pub fn fork_worker() -> Result<Option<i32>, String> {
     static PREPARED: Once = Once::new();
     PREPARED.call_once(|| {
         execution::find_all_functions();
-        fork::trim_heap();
+        sys::trim_heap();
     });
-    let child = fork::fork().map_err(|error| format!("no worker can be forked: {error}"))?;
+    let child = sys::fork().map_err(|error| format!("no worker can be forked: {error}"))?;
     if child.is_none() {
         launcher::forget_server();
         // The processes of nodes outlive their run for a moment.
@@ -48,7 +49,7 @@ pub fn restore() -> bool {
 
 /// Forks a process that goes on with the run, and returns `true` there. Returns `false` after it has ended.
 pub fn branch() -> Result<bool, String> {
-    let forked = fork::fork().map_err(|error| format!("no branch can be forked: {error}"))?;
+    let forked = sys::fork().map_err(|error| format!("no branch can be forked: {error}"))?;
     let Some(child) = forked else {
         launcher::disown_all();
         return Ok(true);
@@ -68,5 +69,5 @@ pub fn branch() -> Result<bool, String> {
 /// Ends a worker or a branch, with the nodes that it has started. No destructor runs.
 pub fn exit(code: u8) -> ! {
     launcher::kill_own();
-    fork::exit(code.into())
+    sys::exit(code)
 }
