@@ -92,6 +92,7 @@ fn files_are_exported_before_recovery_with_their_unsynced_calls() {
     project.expect("replay sim-failures/1 --export out", 2, "out is not an empty directory");
     project.expect("replay sim-failures/1 --export main", 2, "main is not an empty directory");
     project.expect("replay sim-failures/1 --export late --at 1h", 2, "choose an earlier `--at`");
+    project.expect("replay sim-failures/1 --export late --at 0s", 2, "choose a later time");
     assert!(!project.path("late").exists());
 }
 

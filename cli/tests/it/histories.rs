@@ -77,6 +77,18 @@ fn each_part_has_its_checker_and_its_file() {
 }
 
 #[test]
+fn a_known_violation_hides_no_other() {
+    const LOST: &str = "consistency of the history: confirmed enqueues are lost";
+    const INVENTED: &str = "consistency of the history: elements came out but were not enqueued";
+    let script = "call 0 enqueue 1; call 0 drain null [2]";
+    let knowing = |known: &[&str]| recording(&format!("checker: queue, known: {known:?}"), script);
+    require!(knowing(&[])).expect(TEST, 1, &format!("- {LOST:?}"));
+    require!(knowing(&[LOST])).expect(TEST, 1, &format!("- {INVENTED:?}"));
+    require!(knowing(&[INVENTED])).expect(TEST, 1, &format!("- {LOST:?}"));
+    require!(knowing(&[LOST, INVENTED])).expect(TEST, 0, "PASSED");
+}
+
+#[test]
 fn a_single_checker_ignores_the_fields_of_other_checkers() {
     let script = r#"MORE=',"part":"a","session":"b"'; call 0 add 1; call 0 read null [1]"#;
     require!(recording("checker: set", script)).expect(TEST, 0, "the history (checker set)");

@@ -139,7 +139,7 @@ pub mod command {
     pub use crate::run::inspection::Inspection;
     pub use crate::run::listener::{Listener, LogLine};
     pub use crate::scenario::date::Date;
-    pub use crate::scenario::services::Service;
+    pub use crate::scenario::services::{Defect, Service};
     pub use crate::scenario::supervisor::evidence::Doubt;
     pub use crate::scenario::supervisor::process::{HealthCheck, Policy, Restart, Role};
     pub use crate::scenario::supervisor::rules::Stage;

@@ -83,7 +83,7 @@ pub enum Anomaly {
     Duplicated,
     /// The order of two records contradicts the order of their appends, or that of two tokens the order of their grants.
     Reordered,
-    /// Two calls saw different values at one position of a log or a list.
+    /// Two calls saw different values at one position of a log or a list, or sessions saw writes in different orders.
     Divergent,
     /// The balances do not add up to the total.
     WrongTotal,

@@ -1,7 +1,7 @@
 //! The checker of sessions.
 
 use proptest::prelude::*;
-use samestep_oracle::Anomaly::{Invented, Stale};
+use samestep_oracle::Anomaly::{Divergent, Invented, Stale};
 use samestep_oracle::{
     Anomaly, Answer, CheckError, Checker, Recording, RegisterOperation, RegisterOutcome, Sessions,
 };
@@ -64,6 +64,12 @@ fn named_cases_have_their_anomalies() {
             "back and forth",
             &[write(0, 1).unknown(), write(0, 2).unknown(), read(1, 1), read(1, 2), read(1, 1)],
             &[Stale],
+        ),
+        ("two primaries", &[write(0, 1).overlapping(1), write(1, 2), read(0, 2), read(1, 1)], &[Divergent]),
+        (
+            "two sessions and real time",
+            &[write(0, 1).unknown(), write(0, 2), write(0, 3), read(0, 1), read(1, 1), read(1, 2)],
+            &[Divergent],
         ),
         ("never written", &[read(0, 1)], &[Invented]),
         ("written to another key", &[at_key(1, write(0, 1)), read(0, 1)], &[Invented]),
@@ -140,38 +146,51 @@ pub(crate) fn any_script(has_retries: bool) -> impl Strategy<Value = Vec<Call>> 
     })
 }
 
-/// A primary with a log of values, and replicas that have any prefix of it. The state also has the length of the prefix
-/// that `session` has seen.
-fn step(session: u64, (log, seen): &(Vec<u64>, usize), call: &Call) -> Vec<(Vec<u64>, usize)> {
-    let is_own = call.operation.0 == session && call.is_done();
+/// A primary's log of values, and the length of the prefix that each session has seen. Replicas have any prefix.
+type State = (Vec<u64>, [usize; 3]);
+
+fn step((log, seen): &State, call: &Call) -> Vec<State> {
+    let session = usize::try_from(call.operation.0).unwrap();
+    let seeing =
+        |length| std::array::from_fn(|it| if it == session && call.is_done() { length } else { seen[it] });
     match (&call.operation.2, &call.answer) {
         (RegisterOperation::Write(Some(value)), _) => {
-            vec![([&log[..], &[*value]].concat(), if is_own { log.len() + 1 } else { *seen })]
+            vec![([&log[..], &[*value]].concat(), seeing(log.len() + 1))]
         }
-        (_, Answer::Done(RegisterOutcome::Value(value))) => (if is_own { *seen } else { 0 }..=log.len())
+        (_, Answer::Done(RegisterOutcome::Value(value))) => (seen[session]..=log.len())
             .filter(|length| log[..*length].last() == value.as_ref())
-            .map(|length| (log.clone(), if is_own { length } else { *seen }))
+            .map(|length| (log.clone(), seeing(length)))
             .collect(),
         _ => Vec::new(),
     }
 }
 
 fn is_valid(script: &[Call]) -> bool {
-    (0..3).all(|session| is_linearizable(script, &[], |state, call| step(session, state, call)))
+    is_linearizable(script, &[], step)
+}
+
+/// Three writes that may overlap, and then reads. Few scripts of [`any_script`] can show a dispute between sessions.
+fn any_dispute() -> impl Strategy<Value = Vec<Call>> {
+    let reads =
+        prop::collection::vec((0..3_u64, 1..4_u64).prop_map(|(session, value)| read(session, value)), 2..6);
+    (0..3_usize, 0..2_usize, any::<bool>(), reads).prop_map(|(first, second, is_unknown, reads)| {
+        let first = if is_unknown { write(0, 1).unknown() } else { write(0, 1).overlapping(first) };
+        [first, write(1, 2).overlapping(second), write(2, 3)].into_iter().chain(reads).collect()
+    })
 }
 
 proptest! {
     #![proptest_config(config(3000))]
 
     #[test]
-    fn finds_a_violation_exactly_if_no_replicas_explain_a_session(script in any_script(false)) {
+    fn finds_a_violation_exactly_if_no_replicas_explain_the_sessions(script in prop_oneof![any_script(false), any_dispute()]) {
         let violations = match check(&script) {
             Err(CheckError::Violated(violations)) => violations,
             Ok(()) | Err(CheckError::Incomplete { .. }) => Vec::new(),
             Err(error) => panic!("{error}"),
         };
         prop_assert_eq!(violations.is_empty(), is_valid(&script));
-        prop_assert!(violations.iter().all(|violation| violation.calls.len() <= 5));
+        prop_assert!(violations.iter().all(|violation| violation.anomaly == Divergent || violation.calls.len() <= 5));
     }
 
     #[test]

@@ -213,7 +213,7 @@ impl Findings {
                     explained.write(&(parts.whole() + &unused_faults), explanation, output, &directory);
                 });
             }
-            let known_entry = Some(entry_for(&run.failures[0], &failures_by_cause[&run.cause]));
+            let known_entry = Some(entry_for(&run.failures[0], &run.cause, &failures_by_cause[&run.cause]));
             Cause { run: explained, count: report.causes[&run.cause], known_entry }
         };
         let causes = report.failed.iter().filter(|run| run.is_first).enumerate().map(cause).collect();

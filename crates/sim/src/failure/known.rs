@@ -39,11 +39,13 @@ fn matches(message: &str, text: &str) -> bool {
     text.split(GAP).try_fold(message, |rest, part| Some(rest.split_once(part)?.1)).is_some()
 }
 
-/// The narrowest text that makes `failure` and the `others` of its cause known: the headline without its values.
-pub(crate) fn entry_for(failure: &Failure, others: &[&Failure]) -> String {
+/// The narrowest text that makes `failure` and the `others` of its `cause` known: the headline without its values.
+pub(crate) fn entry_for(failure: &Failure, cause: &str, others: &[&Failure]) -> String {
     let message = failure.to_string();
-    if !matches!(failure, Failure::Error { .. }) && message.starts_with(failure.kind()) {
-        return failure.kind().to_owned();
+    if !matches!(failure, Failure::Error { .. })
+        && let Some(start) = [cause, failure.kind()].into_iter().find(|start| message.starts_with(start))
+    {
+        return start.to_owned();
     }
     let others: Vec<String> = others.iter().take(EXAMPLES_MAX).map(ToString::to_string).collect();
     let headline = message.lines().next().unwrap_or_default();
@@ -51,7 +53,8 @@ pub(crate) fn entry_for(failure: &Failure, others: &[&Failure]) -> String {
     for token in tokens(headline).take(TOKENS_MAX) {
         // Without words, the status is all that identifies an exit.
         let is_status = ["code ", "signal "].iter().any(|word| entry.ends_with(word));
-        let is_value = token.contains(char::is_numeric) && !is_status;
+        let is_value =
+            (token.contains(char::is_numeric) && !is_status) || DATES.split(' ').any(|it| it == token);
         let longer = format!("{entry}{token}");
         if !is_value && others.iter().all(|other| matches(other, &longer)) {
             entry = longer;
@@ -76,12 +79,15 @@ fn tokens(mut text: &str) -> impl Iterator<Item = &str> {
 }
 
 const GAP: &str = "..";
+/// A search has one date, so these words do not vary within it.
+const DATES: &str = "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec";
 const EXAMPLES_MAX: usize = 16;
 const TOKENS_MAX: usize = 300;
 
 #[cfg(test)]
 mod tests {
     use super::{Failure, Known, entry_for};
+    use crate::failure::cause::cause_of;
 
     fn error(message: &str) -> Failure {
         Failure::Error { message: message.to_owned() }
@@ -93,11 +99,12 @@ mod tests {
             (error("a exited with code 1: order 31 is lost"), "a exited with code 1: order .. is lost"),
             (error("a: time=2027-01-01T00:00:10Z msg=lost"), "a: time=.. msg=lost"),
             (error(r#"a: lock file ".s.5432.lock" is empty"#), r#"a: lock file ".s...lock" is empty"#),
+            (error("a: 1:M 02 Jan 2027 # Bad file"), "a: ..:M .. # Bad file"),
             (error("a exited with code 7"), "a exited with code 7"),
             (Failure::Check { name: "sums agree".into(), message: "7".into() }, "sums agree"),
         ];
         for (failure, entry) in cases {
-            assert_eq!(entry_for(&failure, &[]), entry);
+            assert_eq!(entry_for(&failure, &cause_of(&failure), &[]), entry);
             let mut known = Known::new(&[entry.to_owned()]);
             assert!(!known.excuse(&error("a exited with code 1: order 31 is doubled")));
             assert!(known.excuse(&failure));
@@ -108,7 +115,7 @@ mod tests {
     #[test]
     fn a_word_that_varies_within_a_cause_is_a_value() {
         let [one, other] = [r#"key "abc" is lost"#, r#"key "xyz" is lost"#].map(error);
-        assert_eq!(entry_for(&one, &[&one]), r#"key "abc" is lost"#);
-        assert_eq!(entry_for(&one, &[&one, &other]), r#"key ".." is lost"#);
+        assert_eq!(entry_for(&one, &cause_of(&one), &[&one]), r#"key "abc" is lost"#);
+        assert_eq!(entry_for(&one, &cause_of(&one), &[&one, &other]), r#"key ".." is lost"#);
     }
 }

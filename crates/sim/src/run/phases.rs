@@ -12,6 +12,7 @@ use crate::assertions::{Checks, InvariantView, Invariants, Scope, disable_buggif
 use crate::disk::{CrashConfiguration, DiskFaultRates, DiskModel, StorageConfiguration};
 use crate::failure::Failure;
 use crate::failure::panic_hook::quiet;
+use crate::failure::record::Record;
 use crate::kernel::triggers::Rarities;
 use crate::providers::SimTimeProvider;
 use crate::random::choice::ChoiceFamily;
@@ -30,6 +31,7 @@ use crate::scenario::date::Date;
 use crate::scenario::fault_injector::FaultContext;
 use crate::scenario::fault_plan::{Chaos, Parts};
 use crate::scenario::race::{Either, race};
+use crate::scenario::services::Defect;
 use crate::scenario::setup;
 use crate::scenario::supervisor::{Supervisor, Uptimes};
 use crate::scenario::version::Version;
@@ -554,9 +556,16 @@ impl Phases {
         // A run that is repeated for an explanation keeps its events. Its checks must see the same as in the first run.
         let events = if self.wants_events { world.trace() } else { Vec::new() };
         let view = InvariantView { time: world.time(), events: &events, state: self.cluster.state() };
-        for (name, holds) in self.at_end.drain(..) {
-            if let Err(message) = holds(&view) {
-                world.fail(Failure::Check { name, message });
+        for (name, find) in self.at_end.drain(..) {
+            let mut records = find(&view).into_iter().map(|Defect { kind, message }| Record {
+                cause: kind.map(|kind| format!("{name}: {kind}")),
+                ..Failure::Check { name: name.clone(), message }.into()
+            });
+            if let Some(first) = records.next() {
+                // A check is one event, however many defects it has.
+                let mut core = world.shared.core.borrow_mut();
+                core.record_failure(first);
+                core.failures.extend(records);
             }
         }
         if let Some(failure) = enter(world.shared.id, |core| core.programs.sdk.history.close()) {

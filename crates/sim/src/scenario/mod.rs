@@ -39,6 +39,7 @@ use crate::scenario::context::{Peer, SimContext};
 use crate::scenario::date::Date;
 use crate::scenario::fault_injector::FaultContext;
 use crate::scenario::fault_plan::Chaos;
+use crate::scenario::services::Defect;
 use crate::scenario::supervisor::Supervisor;
 use crate::world::nodes::sdk::HistoryFormat;
 use samestep_oracle::{History, KvHistory, Specification};
@@ -111,7 +112,7 @@ pub(crate) type Injector = Box<dyn FnOnce(FaultContext) -> ProcessFuture>;
 /// A check that acts as a client, after all clients have ended and faults are healed.
 pub(crate) type Auditor = Box<dyn FnOnce(SimContext) -> ProcessFuture>;
 /// A check of the events and the published state at the end of a run.
-pub(crate) type EndCheck = Box<dyn FnOnce(&InvariantView<'_>) -> Result<(), String>>;
+pub(crate) type EndCheck = Box<dyn FnOnce(&InvariantView<'_>) -> Vec<Defect>>;
 
 /// The number of members of one kind: a number such as `3`, or a range such as `1..=3` from which each seed draws a
 /// number.
@@ -364,7 +365,11 @@ impl Test {
     /// The check can read the published state. It can read the events of the run only if the test also has an
     /// [`invariant`](Self::invariant) that reads events. Otherwise, [`new_events`](InvariantView::new_events) is empty.
     pub fn at_end<V: Holds>(&mut self, name: &str, holds: impl FnOnce(&InvariantView<'_>) -> V + 'static) {
-        self.at_end.push((name.to_owned(), Box::new(|view| holds(view).into_verdict())));
+        let defect = |message| Defect { kind: None, message };
+        self.at_end.push((
+            name.to_owned(),
+            Box::new(move |view| holds(view).into_verdict().err().map(defect).into_iter().collect()),
+        ));
     }
 
     /// Adds a check at the end of the run: the calls recorded in `history` must be linearizable.

@@ -17,6 +17,15 @@ use crate::scenario::{Node, Test};
 use crate::world::nodes::sdk::HistoryFormat;
 use crate::world::registry::BootId;
 
+/// One way in which a check at the end has failed.
+#[derive(Clone, Debug)]
+pub struct Defect {
+    /// The start of the message, if that tells this defect from others of its check. It has no values.
+    pub kind: Option<String>,
+    /// The details.
+    pub message: String,
+}
+
 /// A member that has names and an address of its own.
 #[derive(Clone, Debug)]
 pub struct Service {
@@ -69,6 +78,11 @@ impl Test {
         format: impl Fn(&[HistoryLine]) -> Vec<(Option<String>, String)> + 'static,
     ) {
         self.history_format = Some(HistoryFormat(Rc::new(format)));
+    }
+
+    /// As [`Self::at_end`], for a check that can fail in several ways at once. Each can be known on its own.
+    pub fn defects_at_end(&mut self, name: String, find: impl FnOnce() -> Vec<Defect> + 'static) {
+        self.at_end.push((name, Box::new(|_| find())));
     }
 
     /// Whether the test has checks or clients that its supervisor does not know.

@@ -13,7 +13,7 @@ use samestep_provider_traits::simulator;
 use samestep_sim::Test;
 
 use self::kind::Kind;
-use self::parts::{Defect, Part, Parts};
+use self::parts::{Finding, Part, Parts};
 
 /// Judges the history that executables write to the file in `$SAMESTEP_HISTORY`, as
 /// [Jepsen's JSON lines](samestep_oracle::jepsen).
@@ -109,16 +109,14 @@ fn add_checks(parts: Vec<Part>, test: &mut Test) {
     let names = parts.check_names();
     let for_files = Rc::clone(&parts);
     test.save_history(move |lines| for_files.files(lines));
-    let defects: Rc<LazyCell<Vec<Defect>, _>> = Rc::new(LazyCell::new(move || {
+    let findings: Rc<LazyCell<Vec<Finding>, _>> = Rc::new(LazyCell::new(move || {
         parts.check(&simulator::current().map(|simulator| simulator.judge_history()).unwrap_or_default())
     }));
     // Shrinking keeps the name of a check, so a violation cannot shrink to a lack of evidence, or to another part.
     for name in names {
-        let defects = Rc::clone(&defects);
-        test.at_end(&name.clone(), move |_| match defects.iter().find(|defect| defect.check == name) {
-            // A report indents only the first line of a failure.
-            Some(defect) => Err(defect.message.replace('\n', "\n    ")),
-            None => Ok(()),
+        let findings = Rc::clone(&findings);
+        test.defects_at_end(name.clone(), move || {
+            findings.iter().filter(|(check, _)| *check == name).map(|(_, defect)| defect.clone()).collect()
         });
     }
 }

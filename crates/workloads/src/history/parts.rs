@@ -1,8 +1,9 @@
 //! Gives each checker its lines of the history, and words the verdicts.
 
-use samestep_oracle::CheckError;
 use samestep_oracle::jepsen::ReadError;
+use samestep_oracle::{Anomaly, CheckError, Violation};
 use samestep_provider_traits::simulator::HistoryLine;
+use samestep_sim::command::Defect;
 
 use super::kind::Oracle;
 use super::merge::{field, merge};
@@ -16,11 +17,8 @@ pub(super) struct Part {
     pub(super) oracle: Box<dyn Oracle>,
 }
 
-/// A check that fails.
-pub(super) struct Defect {
-    pub(super) check: String,
-    pub(super) message: String,
-}
+/// The name of a check, and a way in which it fails.
+pub(super) type Finding = (String, Defect);
 
 /// The lines of a history, in their order.
 struct Split<'a> {
@@ -39,15 +37,15 @@ impl Parts {
         (!self.is_whole()).then(|| WELL_FORMED.to_owned()).into_iter().chain(of_parts).collect()
     }
 
-    pub(super) fn check(&self, lines: &[HistoryLine]) -> Vec<Defect> {
+    pub(super) fn check(&self, lines: &[HistoryLine]) -> Vec<Finding> {
         let split = self.split(lines);
         if let Some(line) = split.strays.first() {
             let names: Vec<&String> = self.0.iter().flat_map(|part| &part.name).collect();
             let message =
                 format!("a line belongs to no part: write a JSON object whose `part` is one of {names:?}");
-            return vec![Defect { check: WELL_FORMED.to_owned(), message: with_line(&message, line) }];
+            return vec![(WELL_FORMED.to_owned(), defect(None, &with_line(&message, line)))];
         }
-        self.0.iter().zip(&split.parts).filter_map(|(part, lines)| part.check(lines)).collect()
+        self.0.iter().zip(&split.parts).flat_map(|(part, lines)| part.check(lines)).collect()
     }
 
     /// The name and the text of each part that has lines. The lines of no part come last, without a name.
@@ -92,10 +90,12 @@ impl Part {
             .map_or_else(|| check.to_owned(), |name| format!("{check} of {}", name.escape_debug()))
     }
 
-    fn check(&self, lines: &[&HistoryLine]) -> Option<Defect> {
+    fn check(&self, lines: &[&HistoryLine]) -> Vec<Finding> {
         let (check, message) = match self.oracle.judge(&merge(lines, self.has_sessions)) {
-            Ok(Some(Ok(()))) => return None,
-            Ok(Some(Err(error @ CheckError::Violated(_)))) => (CONSISTENT, error.to_string()),
+            Ok(Some(Ok(()))) => return Vec::new(),
+            Ok(Some(Err(CheckError::Violated(violations)))) => {
+                return violations.iter().map(|it| (self.check_name(CONSISTENT), defect_of(it))).collect();
+            }
             Ok(Some(Err(error @ CheckError::Malformed { .. }))) => (WELL_FORMED, error.to_string()),
             Ok(Some(Err(error))) => (CONCLUSIVE, error.to_string()),
             Ok(None) => {
@@ -108,8 +108,20 @@ impl Part {
             }
             Err(error) => (WELL_FORMED, explain(&error, lines)),
         };
-        Some(Defect { check: self.check_name(check), message })
+        vec![(self.check_name(check), defect(None, &message))]
     }
+}
+
+fn defect_of(violation: &Violation) -> Defect {
+    let message = violation.to_string();
+    // Registers have only this anomaly, whose message begins with a key.
+    let kind = message.split_once(':').filter(|_| violation.anomaly != Anomaly::NotLinearizable);
+    defect(kind.map(|(kind, _)| kind), &message)
+}
+
+fn defect(kind: Option<&str>, message: &str) -> Defect {
+    // A report indents only the first line of a failure.
+    Defect { kind: kind.map(str::to_owned), message: message.replace('\n', "\n    ") }
 }
 
 fn explain(error: &ReadError, lines: &[&HistoryLine]) -> String {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::order::{self, Edge};
 use super::versions::{self, Calls, Role, Step};
 use crate::checkers::error::{Anomaly, CheckError};
 use crate::checkers::evidence::{Span, Tally, require_change, verdict};
@@ -14,6 +15,8 @@ use crate::history::CallId;
 struct Findings {
     missed_writes: Tally,
     regressions: Tally,
+    /// The changes of version in the sessions at the current key.
+    edges: Vec<Edge>,
     /// Whether a read follows a version in its session.
     has_evidence: bool,
 }
@@ -28,8 +31,12 @@ where
     let mut findings = Findings {
         missed_writes: Tally::new(Anomaly::Stale, "reads miss a write of their own session"),
         regressions: Tally::new(Anomaly::Stale, "reads go back within a session"),
+        edges: Vec::new(),
         has_evidence: false,
     };
+    let mut disputed =
+        Tally::new(Anomaly::Divergent, "keys have no order of writes that all sessions agree on");
+    let mut keys = 0;
     for of_key in mentions.chunk_by(|left, right| left.key == right.key) {
         let mut steps = versions::steps(of_key, &mut invented);
         steps.sort_unstable_by_key(|step| (step.client, step.span.begin));
@@ -37,12 +44,15 @@ where
             require_sequence(session)?;
             findings.judge(session);
         }
+        order::find_cycle(&std::mem::take(&mut findings.edges), &mut disputed);
+        keys += 1;
     }
     let reads = mentions.iter().filter(|mention| mention.role == Role::Read).count();
     verdict([
         invented.explain(recording, reads),
         findings.missed_writes.explain(recording, reads),
         findings.regressions.explain(recording, reads),
+        disputed.explain(recording, keys),
     ])?;
     if findings.has_evidence {
         return Ok(());
@@ -102,6 +112,7 @@ impl Findings {
             let Some(source) = source else { continue };
             seen.entry(source).or_insert(id);
             newest = newest.filter(|newest| newest.source() >= Some(source)).or(Some(step));
+            self.edges.extend(previous.and_then(|previous| Edge::between(previous, step)));
             previous = Some(step);
         }
     }

@@ -1,6 +1,7 @@
 //! Registers that clients write on a primary, and may read on replicas.
 
 mod check;
+mod order;
 mod versions;
 
 use std::fmt;
@@ -17,10 +18,11 @@ use crate::specification::{RegisterOperation, RegisterOutcome};
 /// |---|---|
 /// | `Invented` | A read has a value whose write is missing, was refused, or began after the read. |
 /// | `Stale` | A read has an older value of a key than its client has written or read before. |
+/// | `Divergent` | Sessions see the writes to a key in contradictory orders, as with two primaries. |
 ///
 /// Each client is a session, and each key is a register that is empty at first. The writes to a key must take effect in
 /// an order that respects real time, as on one primary. A read may miss any number of other sessions' writes.
-/// Each session and each key is checked alone, so this is weaker than causal consistency.
+/// Each key is checked alone, so this is weaker than causal consistency.
 ///
 /// A write with an unknown outcome may take effect at any later time, or never. A compare-and-set counts as a write,
 /// unless it has a mismatch. If several calls write one value to a key, as retries do, a read of that value shows

@@ -86,9 +86,6 @@ pub(super) fn steps<K, V: Eq>(mentions: &[Mention<K, V>], invented: &mut Tally) 
             steps.extend(with(Role::Read).map(|read| step(read, None)));
             continue;
         }
-        for write in with(Role::Written).filter(|write| write.span.is_confirmed()) {
-            steps.push(step(write, Some(Version { write: write.span, visible: write.span })));
-        }
         let first = with(Role::Written).next().map(|write| write.span);
         let is_explained = |read: &&Mention<K, V>| first.is_some_and(|write| !read.span.precedes(write));
         let (source, cause) = match (first, with(Role::Refused).next()) {
@@ -99,10 +96,12 @@ pub(super) fn steps<K, V: Eq>(mentions: &[Mention<K, V>], invented: &mut Tally) 
         for read in with(Role::Read).filter(|read| !is_explained(read)) {
             invented.add(read.span.id, source, format_args!("has a value {cause}"));
         }
-        if let Some(write) = first.filter(|_| with(Role::Written).count() == 1) {
-            let reads = || with(Role::Read).filter(is_explained);
-            let visible = reads().map(|read| read.span).fold(write, Span::earlier);
-            steps.extend(reads().map(|read| step(read, Some(Version { write, visible }))));
+        let is_unique = with(Role::Written).count() == 1;
+        let reads: Vec<_> = with(Role::Read).filter(|read| is_unique && is_explained(read)).collect();
+        for write in with(Role::Written) {
+            let visible = reads.iter().map(|read| read.span).fold(write.span, Span::earlier);
+            let calls = reads.iter().copied().chain(write.span.is_confirmed().then_some(write));
+            steps.extend(calls.map(|call| step(call, Some(Version { write: write.span, visible }))));
         }
     }
     steps

@@ -83,6 +83,9 @@ impl Original {
             let first = self.instants.first().map(|(first, _)| *first).unwrap_or_default();
             format!("this run is too long to find a time before {first:?}: choose a later one")
         })?;
+        if instant.is_zero() && time < self.end.time {
+            return Err(format!("no service has written a file at {time:?}: choose a later time").into());
+        }
         let until_event = (time < self.end.time).then_some(count);
         let request = Request { until_event, keeps_disks: true, ..self.request.clone() };
         let outcome = with_watch(|| run(&self.runner, &request, define));

@@ -208,7 +208,7 @@ impl Disk {
     /// `changed` has whole sectors, whose other bytes may have been synced. So only the written parts are described.
     fn describe_bytes(&self, inode: InodeId, changed: &RangeSet, calls: &Calls) -> Vec<String> {
         if !self.tree.has_file(inode) {
-            return vec!["it is gone, with its directory entry".to_owned()];
+            return vec!["the file with these calls is gone; an older one may have its name".to_owned()];
         }
         let contents = &self.tree.file(inode).contents;
         let mut written = RangeSet::default();
