@@ -1,6 +1,8 @@
 //! The lengths of runs.
 
-use samestep_test_support::require;
+use std::process::Command;
+
+use samestep_test_support::{Capability, require, skip};
 
 use crate::project::Project;
 
@@ -22,7 +24,8 @@ x-samestep: {{clients: [c], {settings}}}
 #[test]
 fn most_runs_are_short_if_the_clients_follow_their_length() {
     let project = require!(project(IDLE, FOLLOWS, ""));
-    project.expect("test --runs 16", 0, "lengths: 1 full run, and short runs: 12 of 3s and 3 of 10s");
+    project.expect("test --runs 48", 0, "lengths: 6 full runs, and short runs: 32 of 3s and 10 of 10s");
+    project.expect("test --runs 16", 0, "lengths: 4 full runs, and short runs: 8 of 3s and 4 of 10s");
 }
 
 #[test]
@@ -43,7 +46,20 @@ fn all_runs_are_full_if_a_short_one_would_test_something_else() {
 fn a_length_is_left_out_if_the_clients_fail_in_its_quiet_time() {
     let project =
         require!(project(IDLE, "sleep $SAMESTEP_FAULT_SECONDS; test $SAMESTEP_FAULT_SECONDS -gt 2", ""));
-    project.expect("test --runs 6", 0, "lengths: 1 full run, and short runs: 5 of 10s");
+    project.expect("test --runs 6", 0, "lengths: 2 full runs, and short runs: 4 of 10s");
+}
+
+#[test]
+fn a_length_is_left_out_if_the_clients_would_be_idle_during_its_faults() {
+    if !Command::new("perl").args(["-MIO::Socket::INET", "-e1"]).status().is_ok_and(|it| it.success()) {
+        return skip(&Capability::Server.missing("the client needs perl"));
+    }
+    let server = r#"exec perl -MIO::Socket::INET -e '$s = IO::Socket::INET->new(LocalPort => 7, Listen => 9, Reuse => 1);
+        while ($c = $s->accept) { <$c>; print $c "ok\n" }'"#;
+    let client = r#"exec perl -MIO::Socket::INET -e 'sub ask { $c = IO::Socket::INET->new("a:7") or return; print $c "?\n"; <$c> }
+        select undef, undef, undef, 0.5; ask for 1..20; sleep 4; for (1..$ENV{SAMESTEP_FAULT_SECONDS}) { ask; sleep 1 }'"#;
+    let project = require!(project(server, client, "faults: none"));
+    project.expect("test --runs 6", 0, "short runs: 4 of 10s");
 }
 
 /// A restart hides the first exit. All later starts fail only after 10 s.

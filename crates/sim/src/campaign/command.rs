@@ -407,9 +407,9 @@ fn calibrate(scenario: &dyn Scenario, full: &Outcome) -> Lengths {
     })
 }
 
-/// Says how long the search will take, from the times of a full and of a short run without faults.
+/// Says how long the search will take, from the times of a full run and of the trials of the lengths.
 fn estimate(plan: &CampaignPlan, full: Duration, short: Option<Duration>) -> String {
-    let seconds = short.map_or(full, |short| (full + 2 * short) / 3).as_secs_f64();
+    let seconds = short.map_or(full, |short| (full + short) / 3).as_secs_f64();
     let jobs = plan.jobs.max(1);
     let count = |number: usize| f64::from(u32::try_from(number).unwrap_or(u32::MAX));
     let forecast = match plan.control {

@@ -208,7 +208,8 @@ impl Campaign<'_> {
             branches.entry(branch.outline().length).or_default().push_back(branch);
         }
         let has_branches = !branches.is_empty();
-        let may_pass = made > 0 && self.report.causes.is_empty();
+        // A longer search can wait for its first results, because a failure would make full runs a waste.
+        let may_pass = (made > 0 || count <= size) && self.report.causes.is_empty();
         let mut counts = BTreeMap::new();
         let mut generation = Vec::new();
         for number in made..made + size.min(count) {

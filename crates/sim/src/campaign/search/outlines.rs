@@ -40,7 +40,8 @@ pub(super) struct Outlines {
 
 impl Lengths {
     /// Tries each length without faults, with only its quiet time for the workload. If the clients pass that, then no
-    /// lack of time fails them in a run with faults. `full` is the run without faults.
+    /// lack of time fails them in a run with faults. A second trial shows that they still work when the faults would
+    /// come. `full` is the run without faults.
     pub(crate) fn calibrate(scenario: &dyn Scenario, full: &Outcome) -> Result<Self, Obstacle> {
         let (Some((_, duration)), Some(full_end), Some(full_work)) =
             (full.chaos, clients_end(full), &full.report.work)
@@ -49,16 +50,25 @@ impl Lengths {
         };
         let mut short = candidates(duration);
         let mut result = Ok(Self::default());
-        while let Some(quiet) = short.first().copied().map(quiet_time) {
-            let outline = Outline { start: None, length: Some(quiet) };
-            let trial = scenario.run(&Request { outline, ..Request::without_faults() });
-            let end = clients_end(&trial);
-            if end.is_some_and(|end| full_end.saturating_sub(end) < (duration - quiet) / 2) {
-                return Err(Obstacle::IgnoredLength);
-            }
-            let has_worked = |work: &Work| rate(work) * RATE_DIVISOR >= rate(full_work);
-            if let Some(work) = trial.report.work.filter(|work| end.is_some() && has_worked(work)) {
-                return Ok(Self { short, work: Some(work) });
+        let trial = |length| {
+            let outline = Outline { start: None, length: Some(length) };
+            let outcome = scenario.run(&Request { outline, ..Request::without_faults() });
+            clients_end(&outcome).map(|end| (end, outcome.report.work.unwrap_or_default()))
+        };
+        let is_busy =
+            |answers, time| rate(answers, time) * RATE_DIVISOR >= rate(full_work.answers, full_work.time);
+        while let Some(&length) = short.first() {
+            let quiet = quiet_time(length);
+            if let Some((end, early)) = trial(quiet) {
+                if full_end.saturating_sub(end) < (duration - quiet) / 2 {
+                    return Err(Obstacle::IgnoredLength);
+                }
+                let goes_on = |(_, whole): (_, Work)| {
+                    is_busy(whole.answers.saturating_sub(early.answers), length - quiet)
+                };
+                if is_busy(early.answers, early.time) && trial(length).is_some_and(goes_on) {
+                    return Ok(Self { short, work: Some(early) });
+                }
             }
             result = Err(Obstacle::NeedsMoreTime);
             short.remove(0);
@@ -129,13 +139,13 @@ fn clients_end(outcome: &Outcome) -> Option<Duration> {
 }
 
 /// Answers per hour.
-fn rate(work: &Work) -> u128 {
-    u128::from(work.answers) * 3_600_000 / work.time.as_millis().max(1)
+fn rate(answers: u64, time: Duration) -> u128 {
+    u128::from(answers) * 3_600_000 / time.as_millis().max(1)
 }
 
 /// Its quiet time is one second, the least that clients can be asked for.
 const LENGTH_MIN: Duration = Duration::from_secs(3);
-/// Clients that are slower than this in the quiet time have not really begun.
+/// Clients that are slower than in a full run by this factor have not really begun.
 const RATE_DIVISOR: u128 = 4;
 /// Of this many runs, one is full and has a start of its own, and three have the middle length.
 const CYCLE: usize = 16;
