@@ -20,7 +20,7 @@ use crate::world::registry::BootId;
 /// One way in which a check at the end has failed.
 #[derive(Clone, Debug)]
 pub struct Defect {
-    /// The start of the message, if that tells this defect from others of its check. It has no values.
+    /// The start of the message, if that distinguishes this defect from others of its check. It has no values.
     pub kind: Option<String>,
     /// The details.
     pub message: String,
