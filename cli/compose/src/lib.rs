@@ -24,14 +24,14 @@ use samestep_sim::command::Snapshots;
 
 #[doc(hidden)]
 pub use crate::file::Selection;
-use crate::plan::Plan;
+use crate::plan::{Plan, Variants};
 #[doc(hidden)]
 pub use crate::run::inspect::{Exec, Exported, Replay};
 
 /// The services of a Compose file, with their images and test templates.
 #[derive(Clone, Debug)]
 pub struct Project {
-    plan: Arc<Plan>,
+    variants: Arc<Variants>,
 }
 
 /// A Compose file cannot be simulated. The message has one line per error, with its location and the next step.
@@ -55,7 +55,11 @@ impl Project {
     /// Adds the services, the faults and the checks to a test. The test can add clients and checks of its own, and
     /// replace the [faults](Test::chaos). A test can have only one project.
     pub fn define(&self, test: &mut Test) {
-        run::define(&self.plan, test);
+        run::define(&self.variants, test);
+    }
+
+    fn plan(&self) -> &Plan {
+        self.variants.default_plan()
     }
 }
 
@@ -80,41 +84,41 @@ impl Project {
         hidden: &[PathBuf],
         print: &mut dyn FnMut(&str),
     ) -> Result<Self, LoadError> {
-        let plan = Plan::load(selection, &environment(), hidden, print).map_err(LoadError)?;
-        Ok(Self { plan: Arc::new(plan) })
+        let variants = Variants::load(selection, &environment(), hidden, print).map_err(LoadError)?;
+        Ok(Self { variants: Arc::new(variants) })
     }
 
     pub fn name(&self) -> &str {
-        &self.plan.name
+        &self.plan().name
     }
 
     pub fn has_short_runs(&self) -> bool {
-        self.plan.settings.short_runs.unwrap_or(true)
+        self.plan().settings.short_runs.unwrap_or(true)
     }
 
     /// The variables that the file uses, from the environment or `.env`. An unset one is `None`.
     pub fn variables(&self) -> &BTreeMap<String, Option<String>> {
-        &self.plan.variables
+        &self.plan().variables
     }
 
     /// Lines with the role of each service.
     pub fn overview(&self) -> Vec<String> {
-        self.plan.overview()
+        self.plan().overview()
     }
 
     /// Runs a command in the run of a replay line. Returns its exit code.
     pub fn exec(&self, line: &str, exec: &Exec, print: fn(&str)) -> Result<u8, Box<dyn Error>> {
-        exec.run(&self.plan, line, print)
+        exec.run(&self.variants, line, print)
     }
 
     /// Makes the run of a replay line, for a look inside it.
     pub fn replay(&self, line: &str) -> Result<Replay, Box<dyn Error>> {
-        Replay::new(&self.plan, line)
+        Replay::new(&self.variants, line)
     }
 
     /// The name of a replica or of a service's first one, and the directory of its unpacked image.
     pub fn container(&self, service: &str) -> Result<(&str, Option<&Path>), Box<dyn Error>> {
-        let container = &self.plan.containers[run::inspect::find(&self.plan, service)?];
+        let container = &self.plan().containers[run::inspect::find(self.plan(), service)?];
         Ok((&container.name, container.root.image.as_ref().map(|image| &*image.root)))
     }
 }

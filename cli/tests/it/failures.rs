@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use samestep_test_support::{Capability, is_long, require, size, skip, wait_until};
+use samestep_test_support::{Capability, c, is_long, require, size, skip, wait_until};
 use serde_json::Value;
 
 use crate::project::Project;
@@ -243,4 +243,50 @@ fn an_old_report_does_not_outlive_a_missing_compose_file() {
     project.write("out/r.json", r#"{"verdict": "passed"}"#);
     project.expect("test out --report out/r.json", 2, "has no compose.yaml");
     assert!(project.read("out/r.json").contains("inconclusive"));
+}
+
+#[test]
+fn a_stall_can_end_in_a_crash() {
+    let project = require!(Project::new(
+        "
+services:
+  a: {command: '/server ${FIXED-}', volumes: [./server:/server:ro, /data]}
+  c: {command: sh -c 'sleep $$SAMESTEP_FAULT_SECONDS'}
+x-samestep: {clients: [c], duration: 6s}
+"
+    ));
+    c::compile(&project.path(""), "server", include_str!("../late-apply.c"), &["-pthread"]);
+    project.expect("test --runs 96 --shrink 0 --report report.json", 1, "an entry is skipped");
+    // Stalls and crashes that meet by chance fail about five runs.
+    let report: Value = serde_json::from_str(&project.read("report.json")).unwrap();
+    assert!(report["failed_runs"].as_u64() >= Some(10), "{report}");
+    project.write(".env", "FIXED=yes");
+    project.expect("test --runs 48", 0, "PASSED");
+}
+
+/// Each replica fails if it has lost its unsynced mark.
+#[test]
+fn a_run_with_one_power_cut_replaces_one_in_which_most_servers_lose_power() {
+    let project = require!(Project::new(
+        "
+services:
+  a: {command: /server, scale: 3, init: true, volumes: [./server:/server:ro, /data]}
+  c: {command: sh -c 'sleep $$SAMESTEP_FAULT_SECONDS'}
+x-samestep: {clients: [c], duration: 6s}
+"
+    ));
+    project.script(
+        "server",
+        "test ! -s /data/flag || test -s /data/mark || { echo the mark is lost >&2; exit 1; }
+        sleep 2.1; echo 1 >>/data/mark; echo 1 >>/data/flag; sync /data/flag; exec sleep infinity",
+    );
+    let search = |seed: &u64, option: &str| {
+        let report =
+            project.expect(&format!("test --seed {seed} --runs 32 --shrink 0 {option}"), 1, "cause 1 of 1");
+        fs::remove_dir_all(project.path("sim-regressions")).unwrap();
+        report
+    };
+    let seed = (0..16).find(|seed| search(seed, "--fail-fast").contains("lose power")).unwrap();
+    let best = search(&seed, "");
+    assert!(!best.contains("lose power"), "{best}");
 }

@@ -2,6 +2,7 @@
 
 mod assertions;
 mod debugger;
+mod disks;
 mod exits;
 mod export;
 mod failures;
@@ -11,8 +12,10 @@ mod images;
 mod known;
 mod project;
 mod services;
+mod settings;
 mod short_runs;
 mod snapshots;
 mod start;
 mod templates;
+mod upgrades;
 mod volumes;

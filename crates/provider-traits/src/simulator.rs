@@ -92,6 +92,8 @@ pub enum SiteNote {
     Shared {
         /// Whether it writes, and is neither atomic nor a call.
         is_store: bool,
+        /// Whether it is an atomic instruction, such as that of a lock.
+        is_atomic: bool,
     },
     /// Its operand has changed during a stall.
     Race,

@@ -141,6 +141,7 @@ pub mod command {
     pub use crate::scenario::date::Date;
     pub use crate::scenario::services::{Defect, Service};
     pub use crate::scenario::supervisor::evidence::Doubt;
+    pub use crate::scenario::supervisor::operator::disk_failure::DiskFailure;
     pub use crate::scenario::supervisor::process::{HealthCheck, Policy, Restart, Role};
     pub use crate::scenario::supervisor::rules::Stage;
     pub use crate::scenario::supervisor::violation::{Exit, Status};

@@ -156,6 +156,7 @@ pub(super) const READS: &[(&str, &str)] = &[
     ("cli/tests/it/failures.rs", "examples/compose-deposits"),
     ("cli/tests/it/failures.rs", "examples/compose-orders"),
     ("cli/tests/it/histories.rs", "examples/compose-histories"),
+    ("cli/tests/it/upgrades.rs", "examples/compose-upgrade"),
     ("programs/fuzz/fuzz_targets/outbox_files.rs", "crates/outbox/tests/golden"),
     ("programs/fuzz/fuzz_targets/outbox_files.rs", "programs/outbox/tests/golden"),
     ("xtask/src/determinism.rs", "determinism.lock"),

@@ -109,10 +109,10 @@ pub(super) const ROOT: Keys =
 pub(super) const INCLUDE: Keys = Keys::new("path project_directory env_file", "");
 pub(super) const SETTINGS: Keys = Keys::new(
     "clients jobs known faults duration short_runs date disk ready timeout checker checkers images share \
-     crash_templates",
+     crash_templates vary upgrade",
     "",
 );
-pub(super) const FAULTS: Keys = Keys::new("preset spare without power_cuts", "");
+pub(super) const FAULTS: Keys = Keys::new("preset spare with without power_cuts", "");
 pub(super) const SERVICE: Keys = Keys {
     honoured: "image build command entrypoint environment env_file working_dir user depends_on healthcheck \
                volumes tmpfs configs secrets restart stop_signal stop_grace_period hostname domainname \

@@ -22,7 +22,7 @@ mod settings;
 mod tests;
 mod yaml;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use context::Context;
@@ -30,7 +30,7 @@ pub(crate) use error::FileError;
 use error::{Location, Result, quote};
 pub(crate) use model::{
     Checkers, Condition, Disk, FaultKind, Faults, File, Healthcheck, Hook, Mount, Preset, Ready, Service,
-    Settings, Source,
+    Settings, Source, Varied, Version,
 };
 use node::Node;
 pub(crate) use scalars::parse_signal;
@@ -47,17 +47,23 @@ pub(crate) struct Refusal {
 
 /// Loads a [complete](Selection::complete_with) selection.
 ///
-/// `variables` is the caller's environment. It overrides the files with variables.
-pub(crate) fn load(selection: &Selection, variables: &BTreeMap<String, String>) -> Result<File, Refusal> {
+/// `variables` is the caller's environment. It overrides the files with variables, and `x-samestep.vary`. `choice` has
+/// the index of each varied variable's value. If it is empty, they have their defaults.
+pub(crate) fn load(
+    selection: &Selection,
+    variables: &BTreeMap<String, String>,
+    choice: &[usize],
+) -> Result<File, Refusal> {
     let mut context = Context::new(variables.clone());
-    match read(&mut context, selection) {
+    match read(&mut context, selection, choice) {
         Ok(file) if context.error_count() == 0 => Ok(file),
         Ok(file) => Err(Refusal { errors: context.take_errors(None), rest: Some(Box::new(file)) }),
         Err(error) => Err(Refusal { errors: context.take_errors(Some(error)), rest: None }),
     }
 }
 
-fn read(context: &mut Context, selection: &Selection) -> Result<File> {
+fn read(context: &mut Context, selection: &Selection, choice: &[usize]) -> Result<File> {
+    let of_caller: BTreeSet<String> = context.variables.keys().cloned().collect();
     let first = selection.files.first().expect("a complete selection must have a Compose file");
     let start = Location::start(first, Path::new("/"));
     let absolute =
@@ -76,18 +82,36 @@ fn read(context: &mut Context, selection: &Selection) -> Result<File> {
         let file = Location::start(path, &directory);
         documents.extend(yaml::read(context, &file, &file)?);
     }
+    let (pinned, varied): (Vec<_>, Vec<_>) = settings::vary::read(context, &documents)?
+        .into_iter()
+        .partition(|(it, _)| of_caller.contains(&it.name));
+    for (index, (Varied { name, values }, _)) in varied.iter().enumerate() {
+        context.variables.insert(name.clone(), values[choice.get(index).copied().unwrap_or(0)].clone());
+    }
     let name = project_name(context, &documents, &directory, &start)?;
     context.variables.insert(PROJECT_NAME.to_owned(), name.clone());
 
     let root = merge::documents(context, documents, &start)?;
     keys::ROOT.check(context, &root)?;
     let settings = settings::read(context, &root)?;
-    let services = project::services(context, &root, &name)?;
+    let mut services = project::services(context, &root, &name)?;
+    settings::upgrade::apply(context, &root, &mut services)?;
     let separator = service::separator(context);
     let mut variables = context.used_variables();
+    for (Varied { name, .. }, at) in varied.iter().filter(|(it, _)| !variables.contains_key(&it.name)) {
+        let name = quote(name);
+        context.report(
+            at.error(format!("the file never uses the variable {name}; use it in a service, or remove it")),
+        )?;
+    }
+    // The caller has not set these, and a replay warns if it does.
+    variables.extend(varied.iter().map(|(it, _)| (it.name.clone(), None)));
     // Its default is the name of the directory, which a checkout may change.
     variables.remove(PROJECT_NAME);
-    Ok(File { name, directory, separator, services, settings, variables, warnings: context.take_warnings() })
+    let pinned = pinned.into_iter().map(|(it, _)| it.name).collect();
+    let varied = varied.into_iter().map(|(it, _)| it).collect();
+    let warnings = context.take_warnings();
+    Ok(File { name, directory, separator, services, settings, variables, varied, pinned, warnings })
 }
 
 fn project_name(context: &Context, documents: &[Node], directory: &Path, start: &Location) -> Result<String> {

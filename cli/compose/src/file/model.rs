@@ -1,13 +1,14 @@
 //! A Compose file after interpolation and validation. Paths of the machine are absolute.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use samestep_sim::FaultFamily;
 use samestep_sim::Test;
-use samestep_sim::command::{Date, Restart};
+use samestep_sim::command::{Date, DiskFailure, Restart};
 use samestep_workloads::Checker;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -21,8 +22,26 @@ pub(crate) struct File {
     pub(crate) settings: Settings,
     /// The variables that the file uses, from the environment or `.env`. An unset one is `None`.
     pub(crate) variables: BTreeMap<String, Option<String>>,
+    /// The variables of `x-samestep.vary`, sorted by name.
+    pub(crate) varied: Vec<Varied>,
+    /// The names of those that the caller's environment sets, and that are therefore not in `varied`.
+    pub(crate) pinned: Vec<String>,
     /// Each begins with its location.
     pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Varied {
+    pub(crate) name: String,
+    /// At least two. The first is the default.
+    pub(crate) values: Vec<String>,
+}
+
+/// An entry of `x-samestep.upgrade`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Version {
+    Image(String),
+    Command(Vec<String>),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -63,6 +82,31 @@ pub(crate) struct Service {
     pub(crate) retries: Option<u32>,
     pub(crate) stop_signal: Option<u8>,
     pub(crate) stop_grace_period: Option<Duration>,
+    /// Empty if it has no upgrade.
+    pub(crate) versions: Vec<Version>,
+}
+
+impl Service {
+    /// Sets the image or the command to that of a version, if the service has it.
+    pub(crate) fn select_version(&mut self, index: usize) {
+        match self.versions.get(index) {
+            Some(Version::Image(name)) => {
+                self.has_build &= self.image.as_ref() == Some(name);
+                self.image = Some(name.clone());
+            }
+            Some(Version::Command(words)) => self.command = Some(words.clone()),
+            None => {}
+        }
+    }
+}
+
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Image(name) => f.write_str(name),
+            Self::Command(words) => f.write_str(&words.join(" ")),
+        }
+    }
 }
 
 /// A command of `post_start`. A field that is `None` has the value of its service.
@@ -164,6 +208,7 @@ pub(crate) struct Faults {
     pub(crate) preset: Preset,
     /// Services that never crash, restart or pause.
     pub(crate) spare: Vec<String>,
+    pub(crate) with: Vec<DiskFailure>,
     pub(crate) without: Vec<FaultKind>,
     /// The limit in one run.
     pub(crate) power_cuts: Option<u32>,

@@ -59,6 +59,7 @@ pub(super) fn read(
         retries: retries.filter(|retries| *retries > 0),
         stop_signal: context.or_default(node.optional("stop_signal", signal))?,
         stop_grace_period: context.or_default(node.optional("stop_grace_period", Node::duration))?,
+        versions: Vec::new(),
     };
     if service.image.is_none() && context.error_count() == error_count {
         // An unset variable must not turn an image into the programs of the machine.
@@ -113,7 +114,7 @@ pub(super) fn replicas(context: &Context, service: &Node) -> Result<usize> {
     Ok(replicas.unwrap_or(1) as usize)
 }
 
-fn arguments(context: &Context, node: &Node) -> Result<Vec<String>> {
+pub(super) fn arguments(context: &Context, node: &Node) -> Result<Vec<String>> {
     if let Value::List(items) = &node.value {
         return strings(items);
     }

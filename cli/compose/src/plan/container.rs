@@ -36,6 +36,8 @@ pub(crate) struct ContainerPlan {
     /// A remote mount that is not shared is a tmpfs.
     pub(crate) mounts: Vec<Mount>,
     pub(crate) hooks: Vec<HookPlan>,
+    /// Its later versions.
+    pub(crate) upgrades: Vec<Self>,
 }
 
 /// A command of `post_start`.
@@ -141,6 +143,7 @@ impl ContainerPlan {
             health,
             root,
             mounts: Vec::new(),
+            upgrades: Vec::new(),
         })
     }
 

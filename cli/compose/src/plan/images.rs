@@ -10,9 +10,14 @@ use crate::image::{self, Image, Request};
 
 type Variables = BTreeMap<String, String>;
 
+/// The images that are loaded so far, by their names and archives.
+pub(super) type Cache = BTreeMap<(String, Option<PathBuf>), Image>;
+
 /// Adds an error for each image that is missing. This is quick, because it unpacks none.
-pub(super) fn find_all(file: &File, variables: &Variables, problems: &mut Problems) {
-    for (service, request) in requests(file, variables) {
+pub(super) fn find_all(file: &File, variables: &Variables, cache: &Cache, problems: &mut Problems) {
+    for (service, request) in
+        requests(file, variables).into_iter().filter(|(_, it)| !cache.contains_key(&key(it)))
+    {
         problems.recover(image::find(&request).map_err(|error| in_service(service)(error.into())));
     }
 }
@@ -21,15 +26,23 @@ pub(super) fn find_all(file: &File, variables: &Variables, problems: &mut Proble
 pub(super) fn load_all(
     file: &File,
     variables: &Variables,
+    cache: &mut Cache,
     print: &mut dyn FnMut(&str),
 ) -> Result<BTreeMap<String, Image>> {
     let mut problems = Problems::default();
     let mut images = BTreeMap::new();
     for (service, request) in requests(file, variables) {
-        let image = image::load(&request, print).map_err(|error| in_service(service)(error.into()));
-        images.extend(problems.recover(image).map(|image| (request.name.to_owned(), image)));
+        let image = cache.get(&key(&request)).cloned().map_or_else(|| image::load(&request, print), Ok);
+        if let Some(image) = problems.recover(image.map_err(|error| in_service(service)(error.into()))) {
+            cache.insert(key(&request), image.clone());
+            images.insert(request.name.to_owned(), image);
+        }
     }
     problems.check().map(|()| images)
+}
+
+fn key(request: &Request<'_>) -> (String, Option<PathBuf>) {
+    (request.name.to_owned(), request.archive.map(Into::into))
 }
 
 /// One for each name, with the first service that has it.

@@ -7,6 +7,8 @@ mod problems;
 mod root;
 mod scratch;
 mod templates;
+mod upgrades;
+mod variants;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -15,14 +17,17 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use samestep_sim::command::{HealthCheck, Policy, Restart, Role};
+use samestep_sim::command::{DiskFailure, HealthCheck, Policy, Restart, Role};
 
-use crate::file::{self, Condition, File, Preset, Ready, Refusal, Selection, Service, Settings, Source};
+use crate::file::{
+    self, Condition, File, Preset, Ready, Refusal, Selection, Service, Settings, Source, Varied,
+};
 use crate::image::Image;
 pub(crate) use container::{ContainerPlan, Health, User};
 use problems::Problems;
 use scratch::Scratch;
 pub(crate) use templates::{Command, Kind};
+pub(crate) use variants::Variants;
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -35,6 +40,13 @@ pub(crate) struct Plan {
     pub(crate) settings: Settings,
     /// The variables that the file uses. An unset one is `None`.
     pub(crate) variables: BTreeMap<String, Option<String>>,
+    /// See [`File::varied`] and [`File::pinned`].
+    pub(crate) varied: Vec<Varied>,
+    pub(crate) pinned: Vec<String>,
+    /// A sentence for each varied variable that does not have its default.
+    pub(crate) changes: Vec<String>,
+    /// Each value of those variables in words, with whether this plan has it.
+    pub(crate) values: Vec<(String, bool)>,
     /// An address that no container has.
     pub(crate) free_address: Ipv4Addr,
     /// The names of the disks that several containers share.
@@ -47,16 +59,21 @@ pub(crate) struct Plan {
 #[error("{0}")]
 struct Located(String, #[source] Box<dyn Error + Send + Sync>);
 
-impl Plan {
-    /// `selection` must be complete.
-    pub(crate) fn load(
-        selection: &Selection,
-        variables: &BTreeMap<String, String>,
-        hidden: &[PathBuf],
-        print: &mut dyn FnMut(&str),
-    ) -> Result<Self> {
+/// Loads the plans of one project.
+struct Loader<'a> {
+    /// Must be complete.
+    selection: &'a Selection,
+    variables: &'a BTreeMap<String, String>,
+    hidden: &'a [PathBuf],
+    print: &'a mut dyn FnMut(&str),
+    images: images::Cache,
+}
+
+impl Loader<'_> {
+    /// See [`file::load`] for `choice`.
+    fn load(&mut self, choice: &[usize]) -> Result<Plan> {
         let mut problems = Problems::default();
-        let file = match file::load(selection, variables) {
+        let file = match file::load(self.selection, self.variables, choice) {
             Ok(file) => file,
             Err(Refusal { errors, rest }) => {
                 for error in &errors {
@@ -66,44 +83,68 @@ impl Plan {
                 *rest
             }
         };
-        warnings(&file).for_each(|warning| print(&format!("warning: {warning}")));
-        images::find_all(&file, variables, &mut problems);
+        warnings(&file).for_each(|warning| (self.print)(&format!("warning: {warning}")));
+        let later_files = later_versions(&file);
+        for file in [&file].into_iter().chain(&later_files) {
+            images::find_all(file, self.variables, &self.images, &mut problems);
+        }
         problems.check()?;
         samestep_guest::check_support()?;
 
-        let is_free = |address: &Ipv4Addr| {
-            (1..255).contains(&address.octets()[3])
-                && file.services.iter().all(|it| it.address != Some(*address))
-        };
-        let mut addresses = (FIRST_ADDRESS..).filter(is_free);
-        let mut next_address =
-            || addresses.next().expect("a file must have fewer services than there are addresses");
-        let images = images::load_all(&file, variables, print)?;
-        let mut containers = containers(&file, &images, variables, &mut next_address)?;
-        let free_address = next_address();
-        let results = RESULTS.map(|name| file.directory.join(name));
         let mut scratch = Scratch::default();
-        let volumes = volumes::mount_all(&mut containers, &[hidden, &results].concat(), &mut scratch)?;
-        let templates = problems.recover(templates::find(&containers)).unwrap_or_default();
-        let mut plan = Self {
+        let (containers, volumes) = self.containers(&file, &mut scratch)?;
+        let upgrades: Vec<_> =
+            later_files.iter().map(|it| self.containers(it, &mut scratch)).collect::<Result<_>>()?;
+        let drawn_count = containers.iter().filter(|it| it.service.address.is_none()).count();
+        let free_address = free_addresses(&file).nth(drawn_count).expect(ENOUGH_ADDRESSES);
+        let mut plan = Plan {
+            templates: problems.recover(templates::find(&containers)).unwrap_or_default(),
+            free_address,
             name: file.name,
             containers,
-            templates,
             settings: file.settings,
             variables: file.variables,
-            free_address,
+            changes: variants::changes(&file.varied, choice),
+            values: variants::values(&file.varied, choice),
+            varied: file.varied,
+            pinned: file.pinned,
             volumes,
             _scratch: scratch,
         };
         for index in 0..plan.containers.len() {
             plan.containers[index].role = plan.role_of(index);
             problems.recover(plan.check_health_condition(&plan.containers[index]));
+            problems.recover(plan.check_upgrade(&plan.containers[index]));
         }
+        problems.recover(plan.check_disk_failures());
         problems.check()?;
+        for (version, (next, _)) in (1..).zip(upgrades) {
+            let pairs = plan.containers.iter_mut().zip(next);
+            pairs
+                .filter(|(it, _)| version < it.service.versions.len())
+                .for_each(|(it, next)| it.add_upgrade(next));
+        }
         plan.delay_clients();
         Ok(plan)
     }
 
+    /// The containers without their roles, and the names of their shared disks.
+    fn containers(
+        &mut self,
+        file: &File,
+        scratch: &mut Scratch,
+    ) -> Result<(Vec<ContainerPlan>, Vec<String>)> {
+        let images = images::load_all(file, self.variables, &mut self.images, self.print)?;
+        let mut addresses = free_addresses(file);
+        let mut containers =
+            containers(file, &images, self.variables, &mut || addresses.next().expect(ENOUGH_ADDRESSES))?;
+        let results = RESULTS.map(|name| file.directory.join(name));
+        let volumes = volumes::mount_all(&mut containers, &[self.hidden, &results].concat(), scratch)?;
+        Ok((containers, volumes))
+    }
+}
+
+impl Plan {
     /// The time with faults.
     pub(crate) fn duration(&self) -> Duration {
         self.settings.duration.unwrap_or(DURATION)
@@ -136,7 +177,12 @@ impl Plan {
         has(Role::Client)
             && has(Role::Server)
             && self.templates.is_empty()
-            && self.settings.faults.preset != Preset::None
+            && (self.settings.faults.preset != Preset::None || self.has_requested_faults())
+    }
+
+    /// Whether the file asks for a failure of a disk, or for an upgrade.
+    pub(crate) fn has_requested_faults(&self) -> bool {
+        !self.settings.faults.with.is_empty() || self.containers.iter().any(|it| !it.upgrades.is_empty())
     }
 
     /// The settings of a container that its supervisor needs.
@@ -157,7 +203,22 @@ impl Plan {
             retries: service.retries,
             health_check: health.as_ref().map(|_| origin),
             is_awaited: self.conditions_on(container).contains(&Condition::Completed),
+            upgrades: service.versions.iter().skip(1).map(ToString::to_string).collect(),
         }
+    }
+
+    /// The indices of the servers whose disk can have this failure. Test commands would fail with their host's disk.
+    pub(crate) fn victims_of(&self, failure: DiskFailure) -> Vec<usize> {
+        let is_victim = |index: &usize| {
+            let container = &self.containers[*index];
+            let has_copy =
+                || self.containers.iter().filter(|other| container.is_sibling_of(other)).count() > 1;
+            container.role == Role::Server
+                && !self.settings.faults.spare.contains(&container.service.name)
+                && self.templates.iter().flatten().all(|command| command.container != *index)
+                && (failure != DiskFailure::Lost || has_copy())
+        };
+        (0..self.containers.len()).filter(is_victim).collect()
     }
 
     /// The name of a test command in messages.
@@ -176,6 +237,12 @@ impl Plan {
             let names: Vec<&str> = self.with_role(role).map(|it| it.name.as_str()).collect();
             lines.extend((!names.is_empty()).then(|| format!("{label}: {}", names.join(", "))));
         }
+        for Varied { name, values } in &self.varied {
+            lines.push(format!("varied: {name} is one of {}", values.join(", ")));
+        }
+        let upgraded = self.containers.iter().filter(|it| !it.upgrades.is_empty());
+        let names: Vec<&str> = upgraded.map(|it| it.name.as_str()).collect();
+        lines.extend((!names.is_empty()).then(|| format!("upgraded: {}", names.join(", "))));
         if self.with_role(Role::Server).next().is_none() && self.settings.faults.preset != Preset::None {
             lines.push("warning: no service is a server, so nothing crashes. Each service that is no client and no job is a server, and `x-samestep.clients` may be empty".to_owned());
         }
@@ -223,6 +290,19 @@ impl Plan {
         }
     }
 
+    fn check_disk_failures(&self) -> Result<()> {
+        let Some(failure) = self.settings.faults.with.iter().find(|it| self.victims_of(**it).is_empty())
+        else {
+            return Ok(());
+        };
+        let name = failure.name();
+        let replica = if *failure == DiskFailure::Lost { ", and that has a replica" } else { "" };
+        Err(format!(
+            "`{name}` needs a server that is not spared, that has no test commands{replica}: remove it from `faults.with`"
+        )
+        .into())
+    }
+
     fn check_health_condition(&self, container: &ContainerPlan) -> Result<()> {
         if container.health.is_none() && self.conditions_on(container).contains(&Condition::Healthy) {
             let text = "another service waits until it is healthy, but neither it nor its image has a `healthcheck`: add one";
@@ -230,6 +310,23 @@ impl Plan {
         }
         Ok(())
     }
+}
+
+/// The file as it is after each round of upgrades.
+fn later_versions(file: &File) -> Vec<File> {
+    let count = file.services.iter().map(|service| service.versions.len()).max().unwrap_or(0);
+    let at_version = |version| {
+        let mut later = file.clone();
+        later.services.iter_mut().for_each(|service| service.select_version(version));
+        later
+    };
+    (1..count).map(at_version).collect()
+}
+
+fn free_addresses(file: &File) -> impl Iterator<Item = Ipv4Addr> {
+    (FIRST_ADDRESS..).filter(|address| {
+        (1..255).contains(&address.octets()[3]) && file.services.iter().all(|it| it.address != Some(*address))
+    })
 }
 
 fn warnings(file: &File) -> impl Iterator<Item = String> {
@@ -290,6 +387,7 @@ fn in_service(
 
 /// Apart from the addresses that sim gives to a test's own members.
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 1);
+const ENOUGH_ADDRESSES: &str = "a file must have fewer services than there are addresses";
 const DURATION: Duration = Duration::from_secs(30);
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// A search writes these beside the Compose file. If a service saw them, a replay could differ from its run.

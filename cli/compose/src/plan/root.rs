@@ -37,7 +37,7 @@ impl Root {
         }
     }
 
-    pub(super) fn in_image(&self, path: &Path) -> Option<PathBuf> {
+    pub(crate) fn in_image(&self, path: &Path) -> Option<PathBuf> {
         Some(self.image.as_ref()?.root.join(path.strip_prefix("/").ok()?))
     }
 

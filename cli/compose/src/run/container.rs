@@ -15,6 +15,7 @@ use samestep_sim::SimContext;
 use samestep_sim::command::Role;
 
 use super::exit::{self, Running};
+use super::upgrade::Upgrades;
 use super::{Latch, System, until};
 use crate::file::Condition;
 use crate::plan::{ContainerPlan, User};
@@ -41,6 +42,7 @@ pub(super) struct State {
     /// Number of times that its program has ended or was killed.
     pub(super) end_count: Cell<u32>,
     pub(super) observers: RefCell<Observers>,
+    pub(super) upgrades: Upgrades,
 }
 
 /// The observers of the main program of a container.
@@ -54,8 +56,9 @@ pub(super) struct Observers {
 struct RunningMark<'a>(&'a State);
 
 impl Container {
+    /// That of its current version.
     pub(super) fn plan(&self) -> &ContainerPlan {
-        &self.system.plan.containers[self.index]
+        self.system.plan.containers[self.index].at_version(self.state().upgrades.get().version)
     }
 
     pub(super) fn state(&self) -> &State {
@@ -68,6 +71,7 @@ impl Container {
         let is_stopped = || self.plan().role == Role::Server && context.shutdown().is_requested();
         state.context.replace(Some(context.clone()));
         supervisor.handle_boot(self.index);
+        self.upgrade_if_due(&context).await;
         self.wait_for_turn().await;
         while !state.ended.is_requested() {
             let exit = exit::of_program(self.run_main(&context).await);
@@ -107,10 +111,12 @@ impl Container {
         let volumes = (0..self.system.plan.volumes.len()).map(|index| conductor.volume(index));
         let disks = [*conductor.storage()].into_iter().chain(volumes);
         let Observers { tracer, debugger } = self.state().observers.borrow().clone();
+        let mut binds = plan.root.binds.clone();
+        binds.extend(self.state().upgrades.get().binds.clone());
         let service = Service {
             tracer,
             debugger: debugger.map(|it| it as _),
-            binds: plan.root.binds.clone().into_iter().collect(),
+            binds: binds.into_iter().collect(),
             mounts,
             remote_disks: disks.map(|disk| Rc::new(disk) as Rc<dyn Any>).collect(),
             stop_signal: plan.stop_signal,

@@ -27,11 +27,15 @@ pub(super) fn chaos(plan: &Plan) -> Chaos {
 
 /// The faults that the file rules out, for the result of a search.
 pub(super) fn untried(plan: &Plan) -> Vec<String> {
-    let Faults { preset, spare, without, power_cuts } = &plan.settings.faults;
+    let Faults { preset, spare, without, power_cuts, .. } = &plan.settings.faults;
+    let pinned =
+        plan.pinned.iter().map(|name| format!("other values of {name}, which the environment sets (`vary`)"));
+    let mut untried: Vec<String> = pinned.collect();
     if *preset == Preset::None {
-        return vec!["any fault (`faults` is `none`)".to_owned()];
+        let other = if plan.has_requested_faults() { "other " } else { "" };
+        untried.push(format!("any {other}fault (`faults` is `none`)"));
+        return untried;
     }
-    let mut untried = Vec::new();
     if !spare.is_empty() {
         untried.push(format!("crashes, restarts and pauses of {} (`faults.spare`)", spare.join(", ")));
     }

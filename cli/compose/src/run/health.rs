@@ -46,9 +46,10 @@ impl Container {
 
     /// Waits until the health check passes.
     pub(super) async fn recovered(&self) {
-        let Some(health) = &self.plan().health else { return };
         let mut pause = PAUSE_MIN;
-        while !self.probe(health, None).await {
+        while let Some(health) = &self.plan().health
+            && !self.probe(health, None).await
+        {
             self.system.conductor().sleep(pause).await;
             pause = PAUSE_MAX.min(pause * 2);
         }

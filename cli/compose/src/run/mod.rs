@@ -10,6 +10,7 @@ mod hooks;
 pub(crate) mod inspect;
 mod schedule;
 mod stop;
+mod upgrade;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::poll_fn;
@@ -25,7 +26,7 @@ use samestep_sim::command::{Role, Service, Supervision, Supervisor};
 use samestep_sim::{SimContext, Test};
 
 use crate::file::{Disk, Ready};
-use crate::plan::Plan;
+use crate::plan::{Plan, Variants};
 use container::{Container, State};
 use schedule::Schedule;
 
@@ -47,7 +48,20 @@ pub(crate) struct System {
     inspected: Cell<Option<usize>>,
 }
 
-pub(crate) fn define(plan: &Arc<Plan>, test: &mut Test) -> Rc<System> {
+pub(crate) fn define(variants: &Variants, test: &mut Test) -> Rc<System> {
+    let default = variants.default_plan();
+    if default.varied.is_empty() {
+        return define_plan(default, test);
+    }
+    let counts: Vec<usize> = default.varied.iter().map(|variable| variable.values.len()).collect();
+    let plan = variants.plan(&test.pick_settings(&counts));
+    // A replay line must still fit if shrinking changes a setting.
+    let description =
+        format!("{}{:?}", Test::description_of(|test| drop(define_plan(default, test))), default.varied);
+    test.define_as(&description, |test| define_plan(plan, test))
+}
+
+fn define_plan(plan: &Arc<Plan>, test: &mut Test) -> Rc<System> {
     let system = Rc::new(System {
         plan: Arc::clone(plan),
         supervisor: Supervisor::new(supervision(plan)),
@@ -91,6 +105,9 @@ fn supervision(plan: &Plan) -> Supervision {
         checker: plan.settings.checker.as_ref().map(|(name, _)| name.clone()),
         known: plan.settings.known.clone(),
         untried: faults::untried(plan),
+        disk_failures: plan.settings.faults.with.iter().map(|it| (*it, plan.victims_of(*it))).collect(),
+        changes: plan.changes.clone(),
+        values: plan.values.clone(),
     }
 }
 
@@ -123,8 +140,9 @@ fn add_container(container: Container, test: &mut Test) {
     let spare = &container.system.plan.settings.faults.spare;
     let is_spared = spare.contains(&plan.service.name);
     let has_tag = !spare.is_empty() && !is_spared;
-    let configuration =
+    let mut configuration =
         format!("{:?} {:?}{}", plan.words, plan.environment, if is_spared { " spared" } else { "" });
+    configuration.extend(plan.service.versions.iter().map(|version| format!(" {version}")));
     let mut node = test.service(service, &configuration, move |context| {
         let boot = container.clone().boot(context.clone());
         if is_server {
@@ -161,11 +179,15 @@ fn add_conductor(system: &Rc<System>, test: &mut Test) {
         role: workload::Role::Client,
         sibling: None,
     };
-    let commands: Vec<&str> = plan.templates.iter().flatten().map(|command| command.name.as_str()).collect();
+    let commands = plan.templates.iter().flatten().map(|command| command.name.as_str());
+    let configuration: Vec<&str> =
+        commands.chain(plan.settings.faults.with.iter().map(|failure| failure.name())).collect();
     let for_setup = conductor::Conductor { system: Rc::clone(system), schedule };
     let for_test = for_setup.clone();
-    test.service(service, &commands.join(" "), move |context| Box::pin(for_setup.clone().set_up(context)))
-        .after_setup(move |_| Box::pin(for_test.clone().test()));
+    test.service(service, &configuration.join(" "), move |context| {
+        Box::pin(for_setup.clone().set_up(context))
+    })
+    .after_setup(move |_| Box::pin(for_test.clone().test()));
 }
 
 /// The output of `work`, or `None` if `end` is ready first.

@@ -104,6 +104,7 @@ pub struct SharedSite {
     pub site: u32,
     /// Whether it writes, and is neither atomic nor a call.
     pub is_store: bool,
+    pub is_atomic: bool,
 }
 
 impl Access {

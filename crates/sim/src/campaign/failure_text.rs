@@ -12,6 +12,8 @@ use crate::failure::escaped;
 use crate::report::FailureDirectory;
 use crate::run::request::Scenario;
 use crate::scenario::crash_point::KINDS;
+use crate::scenario::supervisor::evidence::Evidence;
+use crate::scenario::supervisor::operator::disk_failure::DiskFailure;
 
 /// The full text for a campaign in which a run failed. Writes the files of its failures to `directory`.
 pub(crate) fn failure_text(
@@ -96,6 +98,15 @@ pub(crate) fn notes(report: &CampaignReport) -> String {
     }
     for untried in report.evidence.iter().flat_map(|evidence| &evidence.untried) {
         let _ = writeln!(output, "not tried: {}", escaped(untried));
+    }
+    let inert = report.inert();
+    for failure in
+        DiskFailure::ALL.into_iter().filter(|it| report.is_compose() && inert.contains(&it.family()))
+    {
+        let _ = writeln!(output, "not tried: `{}`, because no server met it in any run", failure.name());
+    }
+    if let Some(unused) = report.evidence.as_ref().and_then(Evidence::unused_options) {
+        let _ = writeln!(output, "not tried: {}", escaped(&unused));
     }
     if let Some(starvation) = report.work.starvation() {
         let _ = writeln!(output, "warning: {starvation}");

@@ -139,6 +139,7 @@ pub(crate) struct SeedReport {
 
 /// A run that failed.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub(crate) struct FailedRun {
     pub(crate) seed: u64,
     pub(crate) failures: Vec<Failure>,
@@ -157,6 +158,7 @@ pub(crate) struct FailedRun {
     pub(crate) is_first: bool,
     /// Whether a server crashed in its first start. After shrinking, this describes the shrunk run.
     pub(crate) has_first_start_crash: bool,
+    pub(crate) has_majority_lost_power: bool,
     /// See [`Replay::without_faults`].
     is_without_faults: bool,
 }

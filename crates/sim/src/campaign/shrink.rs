@@ -13,6 +13,7 @@ use crate::campaign::run_twice::run_twice;
 use crate::failure::Failure;
 use crate::failure::cause::DIVERGENCE;
 use crate::random::choice::{ChoiceFamily, ChoiceKey, SECTION_DECISIONS, Tape};
+use crate::random::settings::is_setting;
 use crate::random::stream::Stream;
 use crate::run::RunReport;
 use crate::run::request::{Outcome, Request, Scenario};
@@ -28,6 +29,7 @@ pub(crate) struct Shrunk {
     /// The failures of the shrunk run.
     pub(crate) failures: Vec<Failure>,
     pub(crate) has_first_start_crash: bool,
+    pub(crate) has_majority_lost_power: bool,
     /// Number of decisions before shrinking.
     pub(crate) choices_before: usize,
     /// Number of runs that were made.
@@ -152,8 +154,10 @@ pub(crate) fn shrink(
     search.try_run(failed.clone()).then_some(())?;
     let choices_before = search.tape().len();
     search.attempts = DIVERGENCE_ATTEMPTS;
+    search.drop_settings();
     search.isolate_stall();
     search.drop_faults();
+    search.drop_settings();
     search.drop_groups(|key| Some(key.family));
     search.drop_groups(|key| Some((key.family, key.place)));
     // Decisions that are drawn again have no stalls.
@@ -165,8 +169,18 @@ pub(crate) fn shrink(
     {}
     let is_cut_short = search.is_over();
     let Search { seed, runs, best, .. } = search;
-    let RunReport { tape, hash, failures, has_first_start_crash, .. } = best?;
-    Some(Shrunk { seed, tape, hash, failures, has_first_start_crash, choices_before, runs, is_cut_short })
+    let RunReport { tape, hash, failures, has_first_start_crash, has_majority_lost_power, .. } = best?;
+    Some(Shrunk {
+        seed,
+        tape,
+        hash,
+        failures,
+        has_first_start_crash,
+        has_majority_lost_power,
+        choices_before,
+        runs,
+        is_cut_short,
+    })
 }
 
 struct Search<'a> {
@@ -235,6 +249,11 @@ impl Search<'_> {
         self.try_without(is_timing);
         self.drop_groups(|key| is_fault(key).then_some((key.family, key.place)));
         self.try_without(|_| true);
+    }
+
+    /// Tries the default of each setting. That changes the whole run, so it is more likely to succeed with few faults.
+    fn drop_settings(&mut self) {
+        self.drop_groups(|key| is_setting(key).then_some(key.place));
     }
 
     /// Tries fewer families of faults and fewer members, and draws all other decisions again.

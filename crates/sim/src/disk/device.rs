@@ -100,6 +100,10 @@ impl Device {
         self.slots.fill(now);
     }
 
+    pub(super) fn hang(&mut self, until: SimTime) {
+        self.stalled_until = self.stalled_until.max(until);
+    }
+
     /// Ends a stall and a throttle for further operations.
     pub(super) fn end_delays(&mut self, now: SimTime) {
         if now < self.stalled_until.max(self.throttled_until) {

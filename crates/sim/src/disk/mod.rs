@@ -10,7 +10,8 @@
 //!
 //! An open file stays usable after it is removed or renamed. A failed sync loses the sectors that it should write: no
 //! later sync writes them, and all later syncs through the same open file fail. If the program opens the file again,
-//! syncs succeed there without reporting the loss, as in real kernels.
+//! syncs succeed there without reporting the loss, as in real kernels. The failed sync of a Compose file is that of
+//! Linux instead: see `faults::failure`.
 pub(crate) mod choice_site;
 pub(crate) mod config;
 mod contents;
@@ -32,6 +33,7 @@ mod write;
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
@@ -39,6 +41,8 @@ use samestep_provider_traits::simulator::User;
 use samestep_provider_traits::{Access, Alignment, OpenOptions};
 
 use crate::kernel::Down;
+use crate::kernel::changes::FileClass;
+use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
 use crate::wall_clock::Clocks;
@@ -48,6 +52,7 @@ use crash::losses::CallLog;
 use device::{Device, Load};
 use fault_budget::CorruptionMap;
 use faults::Faults;
+use faults::failure::Failure;
 use journal::Journal;
 use tree::{InodeId, Tree};
 
@@ -116,6 +121,7 @@ pub(crate) struct LockId {
 
 /// The disk of one node.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 struct Disk {
     node: NodeId,
     is_up: bool,
@@ -141,6 +147,9 @@ struct Disk {
     image: Option<Arc<Tree>>,
     users: Vec<Arc<User>>,
     call_log: CallLog,
+    failure: Failure,
+    /// Whether [`Self::failure`] has lost pages, which may still be in the cache.
+    has_lost_pages: bool,
 }
 
 /// An open file.
@@ -154,6 +163,9 @@ struct Handle {
     is_closed: bool,
     /// A sync failed, so a later one cannot report which bytes are durable.
     is_poisoned: bool,
+    /// The sync of another open file has failed, and the next sync of this one reports that.
+    has_unreported_error: bool,
+    class: FileClass,
     /// The error of a write whose caller dropped the future.
     dropped_error: Option<io::Error>,
     /// Number of users: the program's handle, and the operations in flight.
@@ -207,6 +219,8 @@ impl Disks {
             image: None,
             users: Vec::new(),
             call_log: CallLog::default(),
+            failure: Failure::None,
+            has_lost_pages: false,
         });
     }
 
@@ -264,6 +278,9 @@ impl Disks {
                 let drawn = disk.next_crash.take().unwrap_or_else(|| disk.crash_kind(kernel));
                 let is_power_cut = drawn != CrashKind::Clean && self.admit_power_cut(kernel.now);
                 let kind = if is_power_cut { drawn } else { CrashKind::Clean };
+                if is_power_cut {
+                    kernel.progress.power_cut(node);
+                }
                 self.nodes[node.0 as usize].crash(kernel, &mut self.corruption, kind);
                 self.crash_volumes(kernel, clocks, node, kind);
             }
@@ -290,13 +307,23 @@ impl Disks {
     /// Makes all changes of all disks durable at once.
     pub(crate) fn sync_all<E>(&mut self, kernel: &mut Kernel<E>) {
         for disk in &mut self.nodes {
-            disk.catch_up(kernel, &mut self.corruption);
-            for inode in disk.tree.files().map(|(inode, _)| inode).collect::<Vec<_>>() {
-                disk.write_back(kernel, &mut self.corruption, inode, u64::MAX, kernel.now);
-            }
-            disk.commit_metadata();
-            disk.call_log.reset(kernel.now, "all disks are synced");
+            disk.sync_all(kernel, &mut self.corruption, "all disks are synced");
         }
+    }
+
+    /// Removes all but the trees at `tops` and the directories above them. No file may be open.
+    pub(crate) fn keep_only<E>(&mut self, kernel: &mut Kernel<E>, node: NodeId, tops: &[PathBuf]) {
+        let disk = &mut self.nodes[node.0 as usize];
+        disk.sync_all(kernel, &mut self.corruption, "the container is replaced");
+        disk.tree.keep_only(tops);
+        disk.commit_metadata();
+        disk.free_bytes_min = 0;
+    }
+
+    /// Delays all further operations of a disk until this time.
+    pub(crate) fn hang<E>(&mut self, kernel: &mut Kernel<E>, node: NodeId, until: SimTime) {
+        self.nodes[node.0 as usize].device.hang(until);
+        kernel.fault(FaultFamily::DiskStall, Some(node), || format!("until {until}"));
     }
 
     /// Decides the effect of the node's next crash, which is otherwise drawn.
@@ -336,6 +363,9 @@ impl Disks {
                 let due = kernel.events.put(over, DiskDue(id).into());
                 operation.state = State::InFlight { due };
                 let caller = self.note_caller(id, &operation, kernel.node);
+                if let Request::Write { file, .. } = operation.request {
+                    kernel.file_write(caller, self.nodes[node.0 as usize].class_of(file));
+                }
                 if crash::is_crash_point(&operation.request) {
                     kernel.disk_call(caller, operation.request.kind());
                 }
@@ -526,7 +556,7 @@ impl Disk {
         Ok(())
     }
 
-    fn add_handle(&mut self, inode: InodeId, options: OpenOptions) -> FileId {
+    fn add_handle(&mut self, inode: InodeId, options: OpenOptions, class: FileClass) -> FileId {
         let handle = Handle {
             inode,
             access: options.access(),
@@ -534,6 +564,8 @@ impl Disk {
             is_append: options.is_append(),
             is_closed: false,
             is_poisoned: false,
+            has_unreported_error: false,
+            class,
             dropped_error: None,
             user_count: 1,
             path: None,
@@ -568,6 +600,15 @@ impl Disk {
         self.tree.release_all();
     }
 
+    fn sync_all<E>(&mut self, kernel: &mut Kernel<E>, corruption: &mut CorruptionMap, cause: &'static str) {
+        self.catch_up(kernel, corruption);
+        for inode in self.tree.files().map(|(inode, _)| inode).collect::<Vec<_>>() {
+            self.write_back(kernel, corruption, inode, u64::MAX, kernel.now);
+        }
+        self.commit_metadata();
+        self.call_log.reset(kernel.now, cause);
+    }
+
     /// Removes all files, and restores those of the image.
     fn wipe(&mut self) {
         self.tree.wipe();
@@ -581,6 +622,10 @@ impl Disk {
     fn handle_mut(&mut self, file: FileId) -> Option<&mut Handle> {
         let is_of_this_boot = file.boot == self.boot;
         self.handles.get_mut(file.handle as usize).filter(|_| is_of_this_boot)?.as_mut()
+    }
+
+    fn class_of(&self, file: FileId) -> FileClass {
+        self.handles[file.handle as usize].as_ref().expect("a file must stay open while it is in use").class
     }
 
     fn inode_of(&self, file: FileId) -> InodeId {

@@ -16,6 +16,7 @@ use super::{Disk, FileId, LockId};
 use crate::disk::choice_site::ChoiceSite;
 use crate::disk::fault_budget::CorruptionMap;
 use crate::kernel::Kernel;
+use crate::kernel::changes::FileClass;
 use crate::kernel::fault_log::{FaultEvent, FaultFamily};
 use crate::kernel::trace::{NO_FILE, Traced};
 use crate::random::choice::ChoiceFamily;
@@ -86,7 +87,7 @@ impl Disk {
                 }
                 let inode = self.find_to_open(path, *options)?;
                 self.tree.use_file(inode)?;
-                let file = self.add_handle(inode, *options);
+                let file = self.add_handle(inode, *options, FileClass::of(path));
                 return Ok(Response::File(file));
             }
             Request::Lock { path } => {
@@ -134,7 +135,8 @@ impl Disk {
             }
             Request::Space => {
                 let total = self.capacity_bytes;
-                return Ok(Response::Space(Space::new(total, total.saturating_sub(self.tree.used_bytes()))));
+                let used = if self.is_filled(kernel.now) { total } else { self.tree.used_bytes() };
+                return Ok(Response::Space(Space::new(total, total.saturating_sub(used))));
             }
             Request::Read { file, offset, bytes } => {
                 let (file, offset, bytes) = (*file, *offset, *bytes);

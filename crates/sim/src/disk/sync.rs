@@ -29,12 +29,19 @@ impl Disk {
         if let Some(error) = handle.dropped_error.take() {
             return Err(error);
         }
+        let has_earlier_error = std::mem::take(&mut handle.has_unreported_error);
         if self.faults.sync_failure.acts(self.node, kernel.now, &mut kernel.choices) {
-            self.fail_sync(kernel, inode, write);
+            for handle in self.handles.iter_mut().flatten().filter(|handle| handle.inode == inode) {
+                handle.is_poisoned = true;
+            }
+            self.lose_dirty_data(kernel, inode, write);
+            return Err(io::Error::other(DiskFault::Sync));
+        }
+        if self.fails_sync_once(kernel, file, write) {
             return Err(io::Error::other(DiskFault::Sync));
         }
         self.write_back(kernel, corruption, inode, write, kernel.now);
-        Ok(())
+        if has_earlier_error { Err(io::Error::other(DiskFault::Sync)) } else { Ok(()) }
     }
 
     /// Writes the length of a file, and its bytes up to write number `write`. With a journal, new lengths and extents
@@ -60,11 +67,8 @@ impl Disk {
         self.flushed = flushed;
     }
 
-    fn fail_sync<E>(&mut self, kernel: &mut Kernel<E>, inode: InodeId, write: u64) {
+    pub(super) fn lose_dirty_data<E>(&mut self, kernel: &mut Kernel<E>, inode: InodeId, write: u64) {
         let lost = self.tree.file_mut(inode).contents.lose(write);
-        for handle in self.handles.iter_mut().flatten().filter(|handle| handle.inode == inode) {
-            handle.is_poisoned = true;
-        }
         for range in &lost {
             self.log_fault(kernel, FaultFamily::SyncFailure, inode, range);
         }

@@ -65,6 +65,7 @@ impl Disk {
         }
         let effect = self.effect(kernel, count);
         if count > 0 {
+            self.note_overwrite(inode, &(offset..offset + count as u64), number);
             self.journal_write(kernel.now, inode, &(offset..offset + count as u64), number);
             let contents = &mut self.tree.file_mut(inode).contents;
             contents.write(offset, &bytes[..count], number, effect, &mut self.pool);
@@ -117,7 +118,14 @@ impl Disk {
         if self.free_bytes_min < end - allocated {
             self.free_bytes_min = self.capacity_bytes.saturating_sub(self.tree.used_bytes());
         }
-        let reach = if is_full { allocated } else { allocated.saturating_add(self.free_bytes_min).min(end) };
+        let mut reach =
+            if is_full { allocated } else { allocated.saturating_add(self.free_bytes_min).min(end) };
+        if self.is_filled(kernel.now) {
+            // The rest of the last block is allocated already. A hole gets its blocks too: its write can come from a
+            // mapping, for which Linux would have raised SIGBUS before the program went on.
+            let contents = &self.tree.file(inode).contents;
+            reach = reach.min(allocated.max(contents.len()).next_multiple_of(contents.page_bytes()));
+        }
         self.free_bytes_min -= reach - allocated;
         if reach < end {
             self.log_fault(kernel, FaultFamily::NoSpace, inode, &(reach..end));

@@ -1,6 +1,7 @@
 //! The parts that all models of the world share: time, pending events, decisions and the trace.
 
 pub(crate) mod call_site;
+pub(crate) mod changes;
 pub(crate) mod coverage;
 pub(crate) mod event_queue;
 pub(crate) mod fault_arrivals;

@@ -59,7 +59,13 @@ enum Member {
 }
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 struct Server {
+    /// Servers of one kind have the same number.
+    group: usize,
+    has_lost_power: bool,
+    /// Number of its syncs that have ended.
+    sync_count: u64,
     /// `None` while the server is down.
     booted_at: Option<SimTime>,
     has_started: bool,
@@ -75,9 +81,9 @@ struct Server {
 
 impl Progress {
     /// Adds the member on the next node, which is up.
-    pub(crate) fn add_member(&mut self, is_server: bool) {
+    pub(crate) fn add_member(&mut self, is_server: bool, group: usize) {
         self.members.push(if is_server {
-            Member::Server(Server { booted_at: Some(SimTime::ZERO), ..Server::default() })
+            Member::Server(Server { group, booted_at: Some(SimTime::ZERO), ..Server::default() })
         } else {
             Member::Client { awaits_answer: false }
         });
@@ -154,7 +160,32 @@ impl Progress {
         if let Some(server) = server_mut(&mut self.members, node) {
             server.has_unsynced_write = false;
             server.syncs_in_flight = server.syncs_in_flight.saturating_sub(1);
+            server.sync_count += 1;
         }
+    }
+
+    pub(crate) fn sync_count(&mut self, node: NodeId) -> u64 {
+        server_mut(&mut self.members, node).map_or(0, |server| server.sync_count)
+    }
+
+    pub(crate) fn power_cut(&mut self, node: NodeId) {
+        if let Some(server) = server_mut(&mut self.members, node) {
+            server.has_lost_power = true;
+        }
+    }
+
+    /// Whether several servers, and most of their kind, have lost power. A system that does not sync then loses data
+    /// by design.
+    pub(crate) fn has_majority_lost_power(&self) -> bool {
+        let mut groups: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
+        for member in &self.members {
+            if let Member::Server(server) = member {
+                let (hit, size) = groups.entry(server.group).or_default();
+                *hit += usize::from(server.has_lost_power);
+                *size += 1;
+            }
+        }
+        groups.into_values().any(|(hit, size)| hit > 1 && 2 * hit > size)
     }
 
     /// Whether `node` has a server, and the setup has ended.

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::task::Waker;
 
+use crate::kernel::changes::Changes;
 use crate::kernel::trace::DiskOperation;
 use crate::kernel::{Kernel, NodeId};
 use crate::random::choice::{Chance, ChoiceFamily};
@@ -20,6 +21,10 @@ pub(crate) enum Source {
     Check,
     /// A server has an unsynced write. This source has no classes and no rarity.
     Unsynced(Risk),
+    /// The write that [`Changes`] aims at.
+    Change,
+    /// The start of a stall that can end in a crash, with its position among the faults at code sites.
+    Stall(usize),
 }
 
 /// A moment at which a server has an unsynced write, so that a power cut has an effect.
@@ -40,7 +45,7 @@ pub(crate) struct Fired {
     pub(crate) peer: Option<NodeId>,
 }
 
-/// The events that can trigger a fault now. Except with [`Self::Always`], the first that does turns all off.
+/// The events that can trigger a fault now. Except with [`Self::Always`] and [`Self::Reported`], the first that does turns all off.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Arming {
     #[default]
@@ -50,6 +55,8 @@ pub(crate) enum Arming {
     Rare,
     /// The moments of this kind.
     Unsynced(Risk),
+    /// Only the events that their sources choose: changes and stalls.
+    Reported,
     /// All events with classes, as if none had happened before. Disk calls have this rarity.
     Burst {
         rarity: u32,
@@ -80,6 +87,7 @@ pub(crate) struct Triggers {
     /// The task that injects the faults.
     pub(crate) waker: Option<Waker>,
     pub(crate) crash_points: CrashPoints,
+    pub(crate) changes: Changes,
 }
 
 /// Counts the calls that change the disks of servers, and stops at one of them.
@@ -128,7 +136,7 @@ impl Triggers {
             Source::Disk => self.rarities.disk,
             Source::Send => self.rarities.send,
             Source::Check => self.rarities.check,
-            Source::Unsynced(_) => 0,
+            Source::Unsynced(_) | Source::Change | Source::Stall(_) => 0,
         };
         if rarity == 0 {
             return None;
@@ -145,7 +153,7 @@ impl Triggers {
             Arming::Always if !self.is_calm => (rarity, count),
             Arming::Always => (rarity, count.saturating_mul(calm)),
             Arming::Rare if source != Source::Send && count <= RARE_COUNT_MAX => (rarity, count * calm),
-            Arming::Rare | Arming::Unsynced(_) | Arming::Off => return None,
+            Arming::Rare | Arming::Unsynced(_) | Arming::Reported | Arming::Off => return None,
             Arming::Burst { rarity: of_disk } => {
                 let count = increment(self.burst_counts.entry((node, class)).or_default());
                 (if source == Source::Disk { of_disk } else { rarity }, count)
@@ -222,6 +230,15 @@ impl<E> Kernel<E> {
     /// Whether an [eager](super::progress::Progress::is_eager) run waits for a confirmation that overtakes its sync.
     pub(crate) fn wants_slow_sync(&self) -> bool {
         self.progress.is_eager && self.triggers.arming == Arming::Unsynced(Risk::Confirmation)
+    }
+
+    /// Handles an event that its source has chosen.
+    pub(crate) fn report(&mut self, fired: Fired) {
+        if self.triggers.arming == Arming::Reported {
+            self.triggers.fired.push_back(fired);
+            let waker = self.triggers.waker.take();
+            self.wake(waker);
+        }
     }
 
     fn trigger(&mut self, class: u64, fired: Fired) {

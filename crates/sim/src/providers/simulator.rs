@@ -224,7 +224,7 @@ impl Simulator for NodeHandle {
     }
 
     fn decide_site(&self, hit: SiteHit) -> Option<SiteAction> {
-        enter(self.world, |core| core.programs.sites.decide(&mut core.kernel.choices, hit))
+        enter(self.world, |core| core.programs.sites.decide(&mut core.kernel, self.node, hit))
     }
 
     fn log_site_fault(&self, action: SiteAction, text: String) {
@@ -242,7 +242,10 @@ impl Simulator for NodeHandle {
     }
 
     fn note_site(&self, site: u32, note: SiteNote) {
-        enter(self.world, |core| core.programs.sites.note(site, note));
+        enter(self.world, |core| {
+            let is_on_server = self.node.is_some_and(|node| core.kernel.progress.can_crash(node));
+            core.programs.sites.note(site, note, is_on_server);
+        });
     }
 }
 

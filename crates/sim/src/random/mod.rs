@@ -2,5 +2,6 @@
 
 pub(crate) mod choice;
 pub(crate) mod freedom;
+pub(crate) mod settings;
 pub(crate) mod sparse;
 pub(crate) mod stream;

@@ -40,6 +40,8 @@ pub(super) struct Branch {
     /// The configuration in the replay lines of this world.
     pub(super) config: u64,
     pub(super) has_containers: bool,
+    /// Whether the test varies its settings.
+    pub(super) has_settings: bool,
 }
 
 impl Request {
@@ -69,7 +71,8 @@ impl Course {
         let request = self.offer_snapshot(|current, next| {
             let has_config =
                 next.config == current.config || next.config == current.config.or(Some(branch.config));
-            next.outline.start == current.outline.start && has_config
+            let has_settings = !branch.has_settings || next.settings() == current.settings();
+            next.outline.start == current.outline.start && has_config && has_settings
         });
         let mut test = Test::new(setup_choices(&request));
         if let Some(redraw) = branch.redraw {

@@ -77,6 +77,8 @@ pub(crate) struct RunReport {
     pub(crate) work: Option<Work>,
     /// See [`Progress::has_first_start_crash`](crate::kernel::progress::Progress::has_first_start_crash).
     pub(crate) has_first_start_crash: bool,
+    /// See [`Progress::has_majority_lost_power`](crate::kernel::progress::Progress::has_majority_lost_power).
+    pub(crate) has_majority_lost_power: bool,
     /// Whether the run ended before its system was ready.
     pub(crate) is_in_setup: bool,
     /// Whether the test sent a signal.
@@ -300,6 +302,7 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
         disks,
         work: core.kernel.progress.measured.clone(),
         has_first_start_crash: core.kernel.progress.has_first_start_crash,
+        has_majority_lost_power: core.kernel.progress.has_majority_lost_power(),
         is_in_setup: core.kernel.progress.is_in_setup,
         has_signals: !core.programs.signalled.is_empty(),
         tape: core.kernel.choices.used_tape(),

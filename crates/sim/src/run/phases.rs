@@ -1,6 +1,7 @@
 //! The phases of a run: faults act, faults are healed and clients finish, then the final checks run.
 
 use std::cell::{Ref, RefCell};
+use std::collections::BTreeMap;
 use std::panic::resume_unwind;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
@@ -33,6 +34,7 @@ use crate::scenario::fault_plan::{Chaos, Parts};
 use crate::scenario::race::{Either, race};
 use crate::scenario::services::Defect;
 use crate::scenario::setup;
+use crate::scenario::supervisor::operator;
 use crate::scenario::supervisor::{Supervisor, Uptimes};
 use crate::scenario::version::Version;
 use crate::scenario::{Auditor, EndCheck, EndRule, Injector, Name, Test};
@@ -60,6 +62,7 @@ pub(crate) fn run_inspected(
     let mut test = Test::new(setup_choices(first));
     let _quiet = quiet();
     test.is_baseline = request.is_baseline;
+    test.settings = request.settings();
     let mut inspection = None;
     let defined = contained(|| inspection = define(&mut test));
     let has_plans = !test.injectors.is_empty();
@@ -67,6 +70,7 @@ pub(crate) fn run_inspected(
     let (version, date) = version_and_date(&test, request, hash);
     let config = version.config(hash, date);
     let fixed_date = test.date;
+    let chosen_settings = std::mem::take(&mut test.chosen_settings);
     // Lines of the first version that were shrunk by the second have its decisions.
     let version = if request.tape.is_some() { version.max(Version::V2) } else { version };
     let selector = selector_of(&test, version);
@@ -137,7 +141,12 @@ pub(crate) fn run_inspected(
     });
     drop(scope);
     let caveat = caveat(&report, version, date, fixed_date);
-    Outcome { caveat, has_plans, summary, ..finish(report, checks, config, &course, watch) }
+    let mut outcome =
+        Outcome { caveat, has_plans, summary, ..finish(report, checks, config, &course, watch) };
+    if course.request.borrow().keeps_tape {
+        outcome.report.tape.extend(chosen_settings);
+    }
+    outcome
 }
 
 fn selector_of(test: &Test, version: Version) -> Selector {
@@ -151,7 +160,12 @@ fn selector_of(test: &Test, version: Version) -> Selector {
 }
 
 fn parts_of(test: &Test) -> Parts {
+    let hit =
+        || test.members.iter().filter(|it| test.chaos.as_ref().is_some_and(|chaos| chaos.hits(&it.peer)));
+    let mut sizes = BTreeMap::<usize, usize>::new();
+    hit().for_each(|member| *sizes.entry(member.group).or_default() += 1);
     Parts {
+        cluster_size: sizes.into_values().max().unwrap_or(0),
         has_servers: test.members.iter().any(|member| member.peer.role == Role::Server),
         has_setup: !test.setups.is_empty() && !test.awaits_setup_complete,
         is_short: false,
@@ -205,8 +219,9 @@ fn prepare_branch(world: &SimWorld, test: &mut Test, course: &Rc<Course>, select
     supervisor.set_length(course.selection.borrow().length);
     if course.is_in_shared_start.get() {
         let has_containers = has_containers(test, selector.version);
+        let (redraw, has_settings) = (test.redraw.take(), supervisor.has_settings());
         let branch =
-            Branch { world: world.downgrade(), selector, redraw: test.redraw.take(), config, has_containers };
+            Branch { world: world.downgrade(), selector, redraw, config, has_containers, has_settings };
         let course = Rc::clone(course);
         supervisor.set_branch(move |supervisor| course.branch(branch, supervisor));
     }
@@ -228,7 +243,9 @@ fn prepare_members(world: &SimWorld, test: &mut Test) -> Option<Shutdown> {
     let ready = setup::run_first(&mut test.members, &test.setups);
     enter(world.shared.id, |core| {
         let progress = &mut core.kernel.progress;
-        test.members.iter().for_each(|member| progress.add_member(member.peer.role == Role::Server));
+        test.members
+            .iter()
+            .for_each(|member| progress.add_member(member.peer.role == Role::Server, member.group));
         if ready.is_some() {
             progress.begin_setup();
         }
@@ -450,7 +467,16 @@ impl Phases {
     }
 
     fn start_faults(&self, world: &SimWorld) {
-        let faults = &mut self.course.selection.borrow_mut().faults;
+        let Selection { faults, chaos, has_faults, families_on, .. } =
+            &mut *self.course.selection.borrow_mut();
+        if let Some((supervisor, chaos)) =
+            self.supervisor.as_ref().zip(chaos.as_ref()).filter(|_| *has_faults)
+        {
+            families_on.extend(supervisor.disk_failures().iter().map(|(failure, _)| failure.family()));
+            if !operator::start(world, &self.cluster, supervisor, chaos) {
+                return;
+            }
+        }
         if let Some(bursts) = faults.bursts.take() {
             let (course, weak) = (Rc::clone(&self.course), world.downgrade());
             bursts.start(world, &self.cluster, Box::new(move |section| course.begin_burst(weak, section)));

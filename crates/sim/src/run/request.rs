@@ -13,6 +13,7 @@ use crate::failure::cause::cause_of;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
 use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape, branch_key};
+use crate::random::settings::Settings;
 use crate::run::RunReport;
 use crate::run::branch::Snapshotter;
 use crate::run::listener::Listener;
@@ -98,6 +99,14 @@ impl Request {
     pub(crate) fn without_faults() -> Self {
         let key = ChoiceKey { family: ChoiceFamily::Setup, place: WITHOUT_FAULTS, number: 0 };
         Self::of_tape(0, Tape::from([(key, 1), (branch_key(0), 0)]))
+    }
+
+    /// A run without faults has the default settings.
+    pub(crate) fn settings(&self) -> Settings {
+        if self.is_baseline || self.tape == Self::without_faults().tape {
+            return Settings::Taped(Tape::new());
+        }
+        Settings::of(self.tape.as_ref().or(self.setup.as_ref()), self.outline.start.unwrap_or(self.seed))
     }
 
     /// A run of this seed with these decisions.

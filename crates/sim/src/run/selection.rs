@@ -90,7 +90,8 @@ impl Selection {
 
     /// Sets the parts that [`Self::world_config`] lacks.
     pub(super) fn configure(&self, core: &mut WorldState, request: &Request, has_containers: bool) {
-        let site_faults = self.chaos.as_ref().map(Chaos::site_faults).unwrap_or_default();
+        let mut site_faults = self.chaos.as_ref().map(Chaos::site_faults).unwrap_or_default();
+        site_faults.crashes = self.faults.stall_crashes();
         core.chaos_time = self.length.or(self.duration());
         core.programs.sites = CodeSites::new(request.seed, site_faults, request.is_survey);
         if has_containers {

@@ -100,7 +100,7 @@ impl EventFaults {
     pub(super) async fn inject(&self, cluster: &Cluster, fired: Fired) -> Option<()> {
         let draw = Decider::new(cluster, ChoiceFamily::Event, fault_site(fired.node));
         let family = match fired.source {
-            Source::Disk | Source::Unsynced(_) => FaultFamily::Crash,
+            Source::Disk | Source::Unsynced(_) | Source::Change | Source::Stall(_) => FaultFamily::Crash,
             Source::Send | Source::Check => self.families[draw.index(self.families.len())?],
         };
         // Some windows open after the event, such as between a sync and the answer that depends on it.

@@ -9,14 +9,15 @@ use crate::disk::StorageConfiguration;
 use crate::kernel::fault_arrivals::Spared;
 use crate::kernel::fault_log::FaultFamily;
 use crate::net::{NetworkConfiguration, NetworkFaults};
-use crate::random::choice::{Chance, ChoiceFamily, Choices};
+use crate::random::choice::{Chance, ChoiceFamily, ChoiceKey, Choices};
 use crate::scenario::attrition::{Attrition, Limits};
-use crate::scenario::bursts::{Bursts, Outages, Pace};
+use crate::scenario::bursts::{Bursts, Chain, Outages, Pace, RECOVERY_MIN, Sequence};
+use crate::scenario::context::Peer;
 use crate::scenario::event_faults::EventFaults;
 use crate::scenario::swarm::Draw;
 use crate::scenario::version::Version;
 use crate::wall_clock::ClockConfiguration;
-use crate::world::nodes::code_sites::Allowed;
+use crate::world::nodes::code_sites::{Allowed, StallCrashes};
 use crate::world::{SchedulePolicy, WorldConfig};
 
 /// The faults of a test, and how long they last.
@@ -60,6 +61,7 @@ impl Chaos {
     /// - power cuts of all servers, and of a majority of the servers of one kind
     /// - rolling restarts of the servers of one kind
     /// - partitions, pauses and downtimes that last an eighth to three quarters of the [time of chaos](Self::for_secs)
+    /// - disks that hang for as long, while their servers run on
     ///
     /// To reach a timeout of your system, such as that of a failover, let the chaos last three or four times as long.
     /// Clients should work for that whole time, because most runs have only a few late bursts of faults.
@@ -84,7 +86,8 @@ impl Chaos {
     ///
     /// Crashes, pauses and partitions come at random times, and at the program's own events: disk calls, sends, and
     /// `sometimes` checks that hold. Rare events are hit as often as common ones. In four runs of five, the faults that
-    /// stop or delay a program come in bursts, with quiet times between them.
+    /// stop or delay a program come in bursts, with quiet times between them. With three servers of one kind, some runs
+    /// have a chain of outages instead: one server goes out in the instant in which another returns.
     ///
     /// Only a minority of the servers of one kind is down at a time, and no fault lasts longer than seconds.
     /// [`Self::datacenter`] goes beyond that.
@@ -204,9 +207,19 @@ impl Chaos {
         self.attrition.is_some() && !self.spares_first_start
     }
 
+    /// Whether these faults can take down a member.
+    pub(crate) fn hits(&self, peer: &Peer) -> bool {
+        self.attrition.as_ref().is_some_and(|attrition| attrition.applies_to(peer))
+    }
+
     pub(crate) fn site_faults(&self) -> Allowed {
         let stalls = self.kind != ChaosKind::Given && !self.without.contains(&FaultFamily::Pause);
-        Allowed { stalls, kills: self.has_process_kills }
+        Allowed { stalls, kills: self.has_process_kills, crashes: None }
+    }
+
+    /// Whether the test has not left out `family`.
+    pub(crate) fn allows(&self, family: FaultFamily) -> bool {
+        !self.without.contains(&family)
     }
 
     pub(crate) const fn kind(&self) -> ChaosKind {
@@ -283,30 +296,91 @@ impl Chaos {
                 && !self.spares_first_start
                 && choices.happens(ChoiceFamily::Setup, EARLY, Chance::one_in(1, 8));
             if parts.has_servers {
-                faults.bursts = self.bursts(choices, &mut faults, parts);
+                faults.bursts = match self.sequence(choices, version, &faults, parts) {
+                    Some(sequence) => Some(self.bursts_with(sequence, &mut faults)),
+                    None => self.bursts(choices, version, &mut faults, parts),
+                };
             }
         }
         faults
     }
 
     /// Moves faults from `dense` into bursts, unless the run stays dense. Faults that the test has set are not moved.
-    fn bursts(&self, choices: &mut Choices, dense: &mut Faults, parts: Parts) -> Option<Bursts> {
+    fn bursts(
+        &self,
+        choices: &mut Choices,
+        version: Version,
+        dense: &mut Faults,
+        parts: Parts,
+    ) -> Option<Bursts> {
         let is_datacenter = self.kind == ChaosKind::Datacenter;
         let pace = Pace::draw(choices, self.duration, is_datacenter, dense.is_early)?;
         let pace = if parts.is_short { pace.for_short_run() } else { pace };
         let stays_slow =
             !pace.is_sparse() && choices.happens(ChoiceFamily::Setup, STAYS_SLOW, Chance::one_in(1, 2));
+        let may_stall_disks = self.storage.is_none() && self.allows(FaultFamily::DiskStall);
         Some(Bursts {
             pace,
-            spared: Spared { network: self.network.is_none(), disks: self.storage.is_none() },
+            spared: self.spared(),
             latency: dense.latency.take_if(|_| !stays_slow),
-            attrition: dense.attrition.take_if(|limits| limits.attrition.every == Attrition::default().every),
+            attrition: dense.take_default_attrition(),
             events: dense.events.take(),
             outages: self.outages().filter(|_| is_datacenter),
-            is_eager: parts.is_short
-                && self.storage.is_none()
-                && !self.without.contains(&FaultFamily::DiskStall),
+            is_eager: parts.is_short && may_stall_disks,
+            has_disk_hangs: version >= Version::V5 && may_stall_disks,
+            sequence: None,
         })
+    }
+
+    /// Decides whether the run has a sequence of faults. Only the search asks for crashes after stalls, because it
+    /// chooses their sites.
+    fn sequence(
+        &self,
+        choices: &mut Choices,
+        version: Version,
+        dense: &Faults,
+        parts: Parts,
+    ) -> Option<Sequence> {
+        let outages = self.outages().filter(|_| version >= Version::V5 && !dense.is_early)?;
+        let wanted = choices.given(STALL_CRASHES.family, STALL_CRASHES.place);
+        if let Some(crashes) =
+            StallCrashes::of(wanted).filter(|_| outages.families.contains(&FaultFamily::Crash))
+        {
+            return Some(Sequence::StallCrashes(crashes, outages));
+        }
+        let keeps_majority = self.kind != ChaosKind::Datacenter;
+        // A swarm keeps to its usual times, and a chain cannot keep to those that a test sets.
+        let times = |it: &Attrition| (it.every.clone(), it.recovery.clone(), it.pause_duration.clone());
+        if keeps_majority && times(&outages.limits.attrition) != times(&Attrition::default()) {
+            return None;
+        }
+        let span_max =
+            if keeps_majority { Attrition::default().pause_duration.end } else { self.duration / 2 };
+        let chain = Chain { outages, span_max, keeps_majority };
+        let is_possible = parts.cluster_size >= chain.size_min() && self.duration >= RECOVERY_MIN;
+        let chance = Chance::one_in(1, if keeps_majority { 6 } else { 3 });
+        (is_possible && choices.happens(ChoiceFamily::Setup, CHAIN, chance)).then_some(Sequence::Chain(chain))
+    }
+
+    /// Drops the other drawn faults that stop or delay a program.
+    fn bursts_with(&self, sequence: Sequence, dense: &mut Faults) -> Bursts {
+        dense.latency = None;
+        dense.events = None;
+        Bursts {
+            pace: Pace::frequent(self.duration),
+            spared: self.spared(),
+            latency: None,
+            attrition: dense.take_default_attrition(),
+            events: None,
+            outages: None,
+            is_eager: false,
+            has_disk_hangs: false,
+            sequence: Some(sequence),
+        }
+    }
+
+    const fn spared(&self) -> Spared {
+        Spared { network: self.network.is_none(), disks: self.storage.is_none() }
     }
 
     fn outages(&self) -> Option<Outages> {
@@ -377,6 +451,8 @@ impl fmt::Debug for Chaos {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Parts {
     pub(crate) has_servers: bool,
+    /// The most servers of one kind that faults may hit.
+    pub(crate) cluster_size: usize,
     pub(crate) has_setup: bool,
     /// Whether the duration is only a part of the one that the test has set.
     pub(crate) is_short: bool,
@@ -422,6 +498,18 @@ impl Faults {
         families
     }
 
+    pub(crate) const fn stall_crashes(&self) -> Option<StallCrashes> {
+        match self.bursts {
+            Some(Bursts { sequence: Some(Sequence::StallCrashes(crashes, _)), .. }) => Some(crashes),
+            _ => None,
+        }
+    }
+
+    /// Takes the attrition, unless the test has set its pace.
+    fn take_default_attrition(&mut self) -> Option<Limits> {
+        self.attrition.take_if(|limits| limits.attrition.every == Attrition::default().every)
+    }
+
     /// Copies the faults into the configuration of a world.
     pub(crate) fn configure(&self, config: WorldConfig) -> WorldConfig {
         config
@@ -436,6 +524,10 @@ impl Faults {
 /// Sites of the decisions. They follow those of the swarm.
 const EARLY: u32 = 2_004;
 const STAYS_SLOW: u32 = 2_005;
+const CHAIN: u32 = 2_009;
+/// The entry with which a search asks for [`StallCrashes`].
+pub(crate) const STALL_CRASHES: ChoiceKey =
+    ChoiceKey { family: ChoiceFamily::Setup, place: 2_010, number: 0 };
 
 #[cfg(test)]
 mod tests {
@@ -456,7 +548,7 @@ mod tests {
                 .resolve(
                     &mut Choices::drawn(seed),
                     Version::CURRENT,
-                    Parts { has_servers: true, has_setup: false, is_short: false },
+                    Parts { has_servers: true, cluster_size: 3, has_setup: false, is_short: false },
                 )
                 .families();
             assert!(families.iter().all(|family| of_nodes.contains(family)), "{families:?}");

@@ -33,7 +33,8 @@ use samestep_provider_traits::workload::Role;
 
 use crate::assertions::{Invariant, InvariantView, StateRegistry};
 use crate::disk::DiskImage;
-use crate::random::choice::{Chance, ChoiceFamily, Choices};
+use crate::random::choice::{Chance, ChoiceFamily, Choices, Tape};
+use crate::random::settings::Settings;
 use crate::scenario::cluster::{MemberPlan, OnError, ProcessFuture};
 use crate::scenario::context::{Peer, SimContext};
 use crate::scenario::date::Date;
@@ -79,6 +80,9 @@ pub struct Test {
     /// The names of the disks that members share.
     pub(crate) volumes: Vec<String>,
     pub(crate) power_cuts_max: Option<u32>,
+    pub(crate) settings: Settings,
+    /// The decisions about those that do not have their default outcome.
+    pub(crate) chosen_settings: Tape,
     pub(crate) chaos: Option<Chaos>,
     pub(crate) invariants: Vec<Box<dyn Invariant>>,
     pub(crate) injectors: Vec<(Name, Injector)>,
@@ -167,6 +171,8 @@ impl Test {
             redraw: None,
             volumes: Vec::new(),
             power_cuts_max: None,
+            settings: Settings::Taped(Tape::new()),
+            chosen_settings: Tape::new(),
             chaos: None,
             invariants: Vec::new(),
             injectors: Vec::new(),

@@ -2,6 +2,7 @@
 //! interface.
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::rc::Rc;
 
 use samestep_provider_traits::simulator::HistoryLine;
@@ -9,11 +10,13 @@ use samestep_provider_traits::workload::Role;
 
 use crate::kernel::NodeId;
 use crate::providers::SimStorageProvider;
+use crate::random::choice::Choices;
 use crate::scenario::cluster::{MemberPlan, ProcessFuture};
 use crate::scenario::context::SimContext;
 use crate::scenario::date::Date;
 use crate::scenario::supervisor::Supervisor;
 use crate::scenario::{Node, Test};
+use crate::world::enter;
 use crate::world::nodes::sdk::HistoryFormat;
 use crate::world::registry::BootId;
 
@@ -64,6 +67,32 @@ impl Test {
     /// Adds a disk that members share: see [`SimContext::volume`]. Reports show it as a node.
     pub fn add_volume(&mut self, name: String) {
         self.volumes.push(name);
+    }
+
+    /// Picks a value for each variable, from the numbers of their values. A shared start has them too.
+    pub fn pick_settings(&mut self, counts: &[usize]) -> Vec<usize> {
+        let pick = |(index, count): (u32, &usize)| {
+            let (key, value) = self.settings.pick(index, *count as u64);
+            self.chosen_settings.extend((value > 0).then_some((key, value)));
+            usize::try_from(value).expect("a value must be below its count")
+        };
+        (0..).zip(counts).map(pick).collect()
+    }
+
+    /// Calls `define`. The hash in replay lines has `text` instead of its definitions, which can differ between runs.
+    pub fn define_as<T>(&mut self, text: &str, define: impl FnOnce(&mut Self) -> T) -> T {
+        let length = self.description.len();
+        let result = define(self);
+        self.description.truncate(length);
+        self.describe(text);
+        result
+    }
+
+    /// The text that `define` would add to the hash in replay lines.
+    pub fn description_of(define: impl FnOnce(&mut Self)) -> String {
+        let mut test = Self::new(Choices::drawn(0));
+        define(&mut test);
+        test.description
     }
 
     /// Limits the power cuts of each run. Later crashes kill only the process.
@@ -134,6 +163,13 @@ impl Node<'_> {
 
 #[doc(hidden)]
 impl SimContext {
+    /// Removes all from this node's disk but the trees at `tops`, as a new container would. No file may be open.
+    pub fn keep_only(&self, tops: &[PathBuf]) {
+        enter(self.providers().boot_id.world, |core| {
+            core.disks.keep_only(&mut core.kernel, self.node(), tops);
+        });
+    }
+
     /// The storage of the disk that [`Test::add_volume`] has added at this position.
     pub fn volume(&self, index: usize) -> SimStorageProvider {
         let node = NodeId(u32::try_from(self.member_count() + index).expect("nodes must fit a `u32`"));

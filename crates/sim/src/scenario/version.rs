@@ -14,10 +14,12 @@ pub(crate) enum Version {
     /// Nodes can be containers, and a line has its date. Earlier lines had other models of ext4 and of guest's Linux,
     /// which are not kept.
     V4,
+    /// Outages can hand over, and disks can hang.
+    V5,
 }
 
 impl Version {
-    pub(crate) const CURRENT: Self = Self::V4;
+    pub(crate) const CURRENT: Self = Self::V5;
 
     /// The version that wrote a replay line with `config`, for the test whose description has this `hash`, and the date
     /// of its run. A line of another test counts as the last version with a date, or the last one without.
@@ -25,7 +27,8 @@ impl Version {
         let undated =
             [Self::V1, Self::V2, Self::V3].into_iter().find(|it| it.config(hash, Date::FIXED) == config);
         match (undated, Date::from_digits((config >> 32) as u32)) {
-            (None, Some(date)) => (Self::V4, date),
+            (None, Some(date)) if Self::V4.config(hash, date) == config => (Self::V4, date),
+            (None, Some(date)) => (Self::V5, date),
             _ => (undated.unwrap_or(Self::V3), Date::FIXED),
         }
     }
@@ -37,6 +40,7 @@ impl Version {
             Self::V2 => hash ^ 0x0200_0000_0000_0002,
             Self::V3 => hash ^ 0x0300_0000_0000_0003,
             Self::V4 => u64::from(date.to_digits()) << 32 | hash & 0xffff_ffff,
+            Self::V5 => Self::V4.config(hash, date) ^ 0x0500_0005,
         }
     }
 }

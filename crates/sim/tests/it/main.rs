@@ -23,6 +23,7 @@ mod released;
 mod reports;
 mod seed;
 mod seeds;
+mod sequences;
 mod setters;
 mod storage_contract;
 mod supervision;

@@ -1,6 +1,7 @@
 //! Converts `x-samestep.faults`.
 
 use samestep_sim::FaultFamily;
+use samestep_sim::command::DiskFailure;
 
 use crate::file::context::Context;
 use crate::file::error::Result;
@@ -23,11 +24,20 @@ pub(super) fn read(context: &Context, root: &Node, node: &Node) -> Result<Faults
         let kind = context.recover(item.choice(&KINDS.map(|kind| (kind.name, kind))))?;
         without.extend(kind.filter(|kind| !without.contains(kind)));
     }
+    let mut with = Vec::new();
+    for item in node.list_of("with")? {
+        with.extend(
+            context.recover(item.choice(&DiskFailure::ALL.map(|failure| (failure.name(), failure))))?,
+        );
+    }
+    with.sort_unstable();
+    with.dedup();
     Ok(Faults {
         preset: context
             .or_default(node.optional("preset", |node| node.choice(&PRESETS)))?
             .unwrap_or_default(),
         spare,
+        with,
         without,
         power_cuts: context.or_default(node.optional("power_cuts", |node| node.count(u32::MAX)))?,
     })

@@ -2,6 +2,8 @@
 
 mod checkers;
 mod faults;
+pub(super) mod upgrade;
+pub(super) mod vary;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -19,7 +19,7 @@ fn load(files: &[(&str, impl AsRef<[u8]>)], variables: &[(&str, &str)]) -> Resul
     let paths = files.iter().map(|(name, _)| directory.join(name));
     let paths: Vec<_> = paths.filter(|path| path.extension().is_some_and(|end| end == "yaml")).collect();
     let variables = VARIABLES.iter().chain(variables).map(|&(name, value)| (name.into(), value.into()));
-    super::load(&Selection { files: paths, ..Selection::default() }, &variables.collect()).map_err(
+    super::load(&Selection { files: paths, ..Selection::default() }, &variables.collect(), &[]).map_err(
         |refusal| {
             let lines: Vec<String> = refusal.errors.iter().map(ToString::to_string).collect();
             lines.join("\n").replace(&format!("{}/", directory.display()), "")

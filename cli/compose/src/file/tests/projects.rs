@@ -156,6 +156,7 @@ fn all_settings_are_read() {
         jobs: vec!["c".into()],
         known: vec!["is lost".into()],
         faults: Faults {
+            with: Vec::new(),
             preset: Preset::None,
             spare: vec!["a".into()],
             without: vec![pause],

@@ -12,7 +12,7 @@ use samestep_sim::SimWorld;
 use samestep_sim::command::{Inspection, inspect};
 
 use super::find;
-use crate::plan::Plan;
+use crate::plan::Variants;
 use crate::run::container::Container;
 use crate::run::{MOMENT, SIGKILL, define, until};
 
@@ -28,11 +28,12 @@ pub struct Exec {
 }
 
 impl Exec {
-    pub(crate) fn run(&self, plan: &Arc<Plan>, line: &str, print: fn(&str)) -> Result<u8, Box<dyn Error>> {
+    pub(crate) fn run(&self, variants: &Variants, line: &str, print: fn(&str)) -> Result<u8, Box<dyn Error>> {
+        let plan = variants.default_plan();
         let index = find(plan, &self.service)?;
         let result = Arc::new(OnceLock::new());
         let warnings = inspect(line, &|test| {
-            let container = define(plan, test).container(index);
+            let container = define(variants, test).container(index);
             let (exec, result) = (self.clone(), Arc::clone(&result));
             Inspection {
                 at: self.at,

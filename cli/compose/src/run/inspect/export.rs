@@ -16,6 +16,7 @@ use samestep_sim::command::{
 use super::docker::{self, Binding, Replica};
 use super::view::{View, Visible, relative};
 use crate::plan::{ContainerPlan, Plan};
+use crate::run::upgrade::Upgraded;
 
 /// The result of an export.
 #[derive(Debug, Default)]
@@ -41,9 +42,10 @@ struct Selection<'a> {
     unmountable: Vec<PathBuf>,
 }
 
-/// The disks are those of the containers, of the conductor, and of the shared volumes.
+/// The disks are those of the containers, of the conductor, and of the shared volumes. `upgrades` are those of the
+/// containers.
 pub(super) fn write(
-    plan: &Plan,
+    (plan, upgrades): (&Plan, &[Upgraded]),
     mut disks: Vec<ExportedDisk>,
     time: Duration,
     directory: &Path,
@@ -55,7 +57,22 @@ pub(super) fn write(
     let mut trees = Vec::new();
     let mut replicas = Vec::new();
     // The directory may be in a bind, so all is listed before anything is written.
-    for (container, disk) in plan.containers.iter().zip(disks) {
+    let needs =
+        |change: &String| format!("the override lacks a setting, so pass it to Docker Compose: {change}");
+    exported.warnings.extend(plan.changes.iter().map(needs));
+    let current = |(first, Upgraded { version, binds }): (&ContainerPlan, &Upgraded)| {
+        let mut container = first.at_version(*version).clone();
+        container.root.binds.extend(binds.clone());
+        container
+    };
+    let containers: Vec<ContainerPlan> = plan.containers.iter().zip(upgrades).map(current).collect();
+    for ((container, Upgraded { version, .. }), disk) in containers.iter().zip(upgrades).zip(disks) {
+        if *version > 0 {
+            let (name, version) = (&container.name, &container.service.versions[*version]);
+            exported
+                .warnings
+                .push(format!("the override lacks an upgrade: {name} runs {version} at that time"));
+        }
         let view = View::new(container, disk.entries)?;
         let Selection { entries, tops, unmountable, .. } = Selection::of(container, &view)?;
         let own = tops.into_iter().map(|top| Binding {

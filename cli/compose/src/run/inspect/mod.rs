@@ -8,7 +8,7 @@ mod view;
 use std::error::Error;
 use std::fs::File;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use samestep_guest::Debugger;
@@ -17,7 +17,7 @@ use samestep_sim::command::{Listener, LogLine, Original, RunEnd};
 
 use super::container::Observers;
 use super::define;
-use crate::plan::Plan;
+use crate::plan::{Plan, Variants};
 pub use exec::Exec;
 pub use export::Exported;
 
@@ -26,14 +26,14 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 /// A run that was made once without a look inside, and can be repeated with one.
 #[derive(Debug)]
 pub struct Replay {
-    plan: Arc<Plan>,
+    variants: Arc<Variants>,
     original: Original,
 }
 
 impl Replay {
-    pub(crate) fn new(plan: &Arc<Plan>, line: &str) -> Result<Self> {
-        let original = Original::run(line, &|test| drop(define(plan, test)))?;
-        Ok(Self { plan: Arc::clone(plan), original })
+    pub(crate) fn new(variants: &Arc<Variants>, line: &str) -> Result<Self> {
+        let original = Original::run(line, &|test| drop(define(variants, test)))?;
+        Ok(Self { variants: Arc::clone(variants), original })
     }
 
     /// The facts of the first run.
@@ -44,8 +44,17 @@ impl Replay {
     /// Writes the files of all containers at `time` to `directory`, which must be empty or missing. Compose resolves
     /// relative paths in `project_directory`.
     pub fn export(&self, time: Duration, directory: &Path, project_directory: &Path) -> Result<Exported> {
-        let disks = self.original.disks_at(time, &|test| drop(define(&self.plan, test)))?;
-        let written = export::write(&self.plan, disks, time, directory, project_directory);
+        let last_run = Mutex::new(None);
+        let disks = self.original.disks_at(time, &|test| {
+            let system = define(&self.variants, test);
+            let versions: Vec<_> = system.states.iter().map(|state| state.upgrades.clone()).collect();
+            *last_run.lock().unwrap_or_else(PoisonError::into_inner) =
+                Some((Arc::clone(&system.plan), versions));
+        })?;
+        let last_run = last_run.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let (plan, versions) = last_run.expect("the disks must come from a run");
+        let versions: Vec<_> = versions.iter().map(|upgrades| upgrades.get().clone()).collect();
+        let written = export::write((&plan, &versions), disks, time, directory, project_directory);
         Ok(written.map_err(|error| format!("cannot export to {}: {error}", directory.display()))?)
     }
 
@@ -56,8 +65,9 @@ impl Replay {
         listener: Listener,
         on_call: impl Fn(LogLine<'_>) + Send + Sync + 'static,
     ) -> Result<RunEnd> {
-        let index = find(&self.plan, service)?;
-        let name = self.plan.containers[index].name.clone();
+        let plan = self.variants.default_plan();
+        let index = find(plan, service)?;
+        let name = plan.containers[index].name.clone();
         let tracer = Tracer(Arc::new(move |time, text| on_call(LogLine { time, node: &name, text })));
         Ok(self.observe(index, &Observers { tracer: Some(tracer), debugger: None }, Some(listener)))
     }
@@ -73,7 +83,8 @@ impl Replay {
     ) -> Result<()> {
         let debugger = Arc::new(Debugger::new(input, output, start));
         let observers = Observers { tracer: None, debugger: Some(Arc::clone(&debugger)) };
-        let (text, code) = conclude(&self.observe(find(&self.plan, service)?, &observers, None));
+        let (text, code) =
+            conclude(&self.observe(find(self.variants.default_plan(), service)?, &observers, None));
         if !debugger.finish(&text, code) {
             return Err(format!(
                 "the program of {service} does not run from {start:?} to the end: choose an earlier `--at`, for which \
@@ -86,7 +97,7 @@ impl Replay {
 
     fn observe(&self, index: usize, observers: &Observers, listener: Option<Listener>) -> RunEnd {
         self.original.repeat(listener, &|test| {
-            define(&self.plan, test).states[index].observers.replace(observers.clone());
+            define(&self.variants, test).states[index].observers.replace(observers.clone());
         })
     }
 }

@@ -51,8 +51,12 @@ mod tests {
 
     #[test]
     fn a_word_is_shared_once_it_has_two_users_and_a_write() {
-        let read =
-            |user, site| Touch { site: SharedSite { site, is_store: false }, user, writes: false, value: 0 };
+        let read = |user, site| Touch {
+            site: SharedSite { site, is_store: false, is_atomic: false },
+            user,
+            writes: false,
+            value: 0,
+        };
         let mut sharing = Sharing::default();
         let mut note = |word, touch| sharing.note(word, touch).iter().map(|it| it.site).collect::<Vec<_>>();
         assert!(note(8, Touch { writes: true, ..read(1, 10) }).is_empty());

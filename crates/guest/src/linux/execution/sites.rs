@@ -75,8 +75,8 @@ impl Sites {
     pub(super) fn take(&self, report: SiteReport) {
         match report {
             SiteReport::Shared(sites) => {
-                for SharedSite { site, is_store } in sites {
-                    self.simulator.note_site(site, SiteNote::Shared { is_store });
+                for SharedSite { site, is_store, is_atomic } in sites {
+                    self.simulator.note_site(site, SiteNote::Shared { is_store, is_atomic });
                 }
             }
             SiteReport::Race(site) => self.simulator.note_site(site, SiteNote::Race),

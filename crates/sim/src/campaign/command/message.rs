@@ -75,6 +75,7 @@ pub(super) struct Results {
     has_torn_page: bool,
     has_programs: bool,
     work: Option<Work>,
+    has_majority_lost_power: bool,
     is_in_setup: bool,
     has_signals: bool,
     tape: Entries,
@@ -180,6 +181,7 @@ impl Results {
             has_torn_page: outcome.report.has_torn_page,
             has_programs: outcome.report.has_programs,
             work: outcome.report.work,
+            has_majority_lost_power: outcome.report.has_majority_lost_power,
             is_in_setup: outcome.report.is_in_setup,
             has_signals: outcome.report.has_signals,
             tape: entries(&outcome.report.tape),
@@ -227,6 +229,7 @@ impl Results {
             disks: Vec::new(),
             work: self.work,
             has_first_start_crash: false,
+            has_majority_lost_power: self.has_majority_lost_power,
             is_in_setup: self.is_in_setup,
             has_signals: self.has_signals,
             tape: tape(self.tape),
@@ -241,6 +244,7 @@ impl Results {
             uptimes: Arc::default(),
             clients_end: None,
             needs_reference: false,
+            has_settings: false,
         };
         Outcome {
             caveat: self.caveat,

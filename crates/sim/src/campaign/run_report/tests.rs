@@ -54,6 +54,7 @@ fn requests(
     let outcome = scenario.run(&Request::of_seed(7));
     let run = FailedRun {
         has_first_start_crash: false,
+        has_majority_lost_power: false,
         seed: 7,
         shrunk: None,
         replay: Replay { config: Some(outcome.config), ..Replay::of_seed(7) },
@@ -104,6 +105,7 @@ fn expensive_runs_get_few_runs_on_ext4() {
         let requests = requests(sleeps, has_executable, |scenario, run| {
             let shrunk = Shrunk {
                 has_first_start_crash: false,
+                has_majority_lost_power: false,
                 seed: run.seed,
                 tape: Tape::new(),
                 hash: run.hash,

@@ -5,6 +5,8 @@
 //! others, "Effective data-race detection for the kernel", 2010). Programs handle their frequent races, so some of these
 //! runs focus on sites with rare ones. The others explore the sites that were tried least, or only the plain stores
 //! among them, which end most lost updates.
+//!
+//! If servers sync, some runs have stalls that end in a crash. These prefer the servers' locks.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +17,8 @@ use crate::random::choice::{Tape, branch_key, code_key};
 use crate::random::stream::Stream;
 use crate::run::RunReport;
 use crate::run::request::{Outcome, Request, Scenario};
+use crate::scenario::fault_plan::STALL_CRASHES;
+use crate::world::nodes::code_sites::StallCrashes;
 
 pub(super) struct SiteCorpus {
     sites: BTreeMap<u32, Site>,
@@ -24,6 +28,8 @@ pub(super) struct SiteCorpus {
     /// The number of runs after which the next survey is due.
     next_survey: usize,
     has_executables: bool,
+    /// Whether a server has synced while faults acted.
+    has_syncs: bool,
     /// Whether breakpoints alone have changed a run. No later run has any.
     pub(super) is_noticed: bool,
     /// The warnings of the surveys, by their causes.
@@ -31,16 +37,20 @@ pub(super) struct SiteCorpus {
 }
 
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 struct Site {
     /// The most hits that one run had.
     hits: u64,
     is_store: bool,
+    is_on_server: bool,
+    is_atomic: bool,
     /// Whether a stall here has made a run invalid. It is not chosen again.
     is_blocking: bool,
     has_had_fault: bool,
     races: u64,
     explorations: u64,
     focused_runs: u64,
+    runs_with_crashes: u64,
 }
 
 struct Sample {
@@ -60,6 +70,7 @@ impl SiteCorpus {
             sample: None,
             next_survey: 0,
             has_executables: false,
+            has_syncs: false,
             is_noticed: false,
             warnings: BTreeMap::new(),
         }
@@ -68,6 +79,7 @@ impl SiteCorpus {
     pub(super) fn learn(&mut self, replay: &Replay, report: &RunReport) {
         let Some(events_per_boot) = report.events.checked_div(report.code_sites.boots) else { return };
         self.has_executables = true;
+        self.has_syncs |= report.work.as_ref().is_some_and(|work| work.syncs > 0);
         self.add_counts(report);
         let request = replay.request();
         let rank = (self.next_survey == 0 && request.outline.length.is_some(), events_per_boot);
@@ -155,6 +167,29 @@ impl SiteCorpus {
         Some(tape)
     }
 
+    /// A tape with stalls that can end in a crash. `None` if no such crash could leave a bad state.
+    pub(super) fn choose_with_crashes(&mut self) -> Option<Tape> {
+        if !self.has_syncs || self.is_noticed {
+            return None;
+        }
+        let mut pools: [fn(&Site) -> bool; 3] = [|site| site.is_atomic, |site| site.races > 0, |_| true];
+        pools.rotate_left([0, 0, 1, 2][index(&mut self.random, 4)]);
+        let is_wanted =
+            |site: &Site, pool: &fn(&Site) -> bool| site.is_on_server && !site.is_blocking && pool(site);
+        let pool = pools.iter().find(|pool| self.sites.values().any(|site| is_wanted(site, pool)))?;
+        let entry = |(number, site): (u32, &mut Site)| {
+            site.runs_with_crashes += 1;
+            (code_key(number), HITS_PER_CRASH_STALL)
+        };
+        let rank = |site: &Site| is_wanted(site, pool).then_some(site.runs_with_crashes);
+        // A thread that only reads leaves no trace of a race. A small program can afford a crash at each site.
+        let is_small = self.sites.values().filter(|site| site.is_on_server).count() <= SMALL_SITES_MAX;
+        let is_always = is_small || index(&mut self.random, 5) == 0;
+        let crashes = if is_always { StallCrashes::Always } else { StallCrashes::AfterRaces };
+        let sites = self.lowest(CRASH_SITES, rank).map(entry);
+        Some(sites.chain([(STALL_CRASHES, crashes as u64), (branch_key(0), 0)]).collect())
+    }
+
     fn focus(&mut self) -> Tape {
         let count = 1 + index(&mut self.random, FOCUSED_MAX);
         let rank = |site: &Site| (site.races > 0).then(|| site.races + site.focused_runs);
@@ -198,6 +233,10 @@ impl SiteCorpus {
         for (number, hits) in &report.code_sites.hits {
             let site = self.sites.entry(*number).or_default();
             site.is_store |= report.code_sites.stores.contains(number);
+            if let Some(is_atomic) = report.code_sites.on_servers.get(number) {
+                site.is_on_server = true;
+                site.is_atomic = *is_atomic;
+            }
             site.hits = site.hits.max(*hits);
         }
         for fault in &report.code_sites.faults {
@@ -211,5 +250,9 @@ impl SiteCorpus {
 /// Sites per run. Each makes the replay line longer.
 const FOCUSED_MAX: usize = 2;
 const EXPLORED_MAX: usize = 48;
+const CRASH_SITES: usize = 16;
+const SMALL_SITES_MAX: usize = 256;
+/// The first hit after a rest would often be the same step of the program.
+const HITS_PER_CRASH_STALL: u64 = 2;
 /// The stalls that a focused site should have in a run.
 const STALLS: u64 = 128;

@@ -1,6 +1,6 @@
 //! Handles a failed run: reports it, saves it, and shrinks it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,12 +15,17 @@ use crate::run::request::Request;
 ///
 /// Many stores do not survive a crash in their first start. That failure is common and seldom matters. So it waits
 /// until the search is over, and another run with the same cause replaces it.
+///
+/// A cluster that does not sync loses data by design if most of its servers lose power. A bug has the same message. So
+/// in the search of a Compose file, a run without such a power cut replaces one that needs it.
 #[derive(Debug, Default)]
 pub(super) struct Causes {
     /// The causes of runs without a crash in a first start.
     ordinary: BTreeSet<String>,
     /// The first runs of the other causes: their indices among the failed runs, and whether they came from the user.
     first_start: Vec<(usize, bool)>,
+    /// The causes whose shown run needs such a power cut, with its index among the failed runs.
+    after_power_cuts: BTreeMap<String, usize>,
     /// Time spent on shrinking so far.
     shrinking: Duration,
 }
@@ -44,11 +49,21 @@ impl Campaign<'_> {
             if run.is_first && self.causes.first_start.len() <= CAUSES_SHOWN_MAX {
                 self.announce(&run);
             }
+        } else if !run.has_majority_lost_power
+            && let Some(index) = self.causes.after_power_cuts.remove(&run.cause)
+        {
+            run.is_first = true;
+            self.explain(&mut run, is_saved);
+            std::mem::swap(&mut run, &mut self.report.failed[index]);
+            run.is_first = false;
         } else {
             run.is_first = self.causes.ordinary.insert(run.cause.clone());
             if run.is_first && self.causes.ordinary.len() <= CAUSES_SHOWN_MAX {
                 self.announce(&run);
                 self.explain(&mut run, is_saved);
+                if run.has_majority_lost_power && self.report.is_compose() {
+                    self.causes.after_power_cuts.insert(run.cause.clone(), self.report.failed.len());
+                }
             }
         }
         if run.is_first || self.plan.lists_runs || self.report.failed.len() < FAILED_RUNS_KEPT {
@@ -102,6 +117,7 @@ impl Campaign<'_> {
         run.replay.seed = shrunk.seed;
         run.replay.tape = run.replay.outline().join(Some(shrunk.tape.clone()));
         run.has_first_start_crash = shrunk.has_first_start_crash;
+        run.has_majority_lost_power = shrunk.has_majority_lost_power;
         run.hash = shrunk.hash;
         if let (Some(path), Some(failure)) = (added, shrunk.failures.first())
             && run.replay != first

@@ -66,7 +66,10 @@ pub(crate) fn run_after(
         timer: WallTimer::start(),
         cpu_time: Duration::ZERO,
         causes: Causes::default(),
-        outlines: prelude.as_ref().map(|prelude| Outlines::new(plan.master_seed, &prelude.lengths)),
+        outlines: prelude.as_ref().map(|prelude| {
+            let has_settings = prelude.without_faults.summary.as_ref().is_some_and(|it| it.has_settings);
+            Outlines::new(plan.master_seed, &prelude.lengths, has_settings)
+        }),
     };
     campaign.report.work.short = prelude.as_ref().and_then(|prelude| prelude.lengths.work_summary());
     with_watch(|| {
@@ -249,8 +252,10 @@ impl Campaign<'_> {
             // Stalls leave a run of the shortest length almost no time for other work.
             let is_shortest = self.outlines.as_ref().is_some_and(|outlines| outlines.is_shortest(outline));
             let has_stalls = if is_shortest { index % 4 == 1 } else { index % 8 != 6 };
-            if tape.is_none() && has_stalls && made + index >= self.plan.seeds.len() {
-                replay.tape = outline.join(sites.choose());
+            if tape.is_none() && made + index >= self.plan.seeds.len() {
+                let has_crashes = index % if outline.length.is_some() { 4 } else { 8 } == 3;
+                let with_crashes = has_crashes.then(|| sites.choose_with_crashes()).flatten();
+                replay.tape = outline.join(with_crashes.or_else(|| has_stalls.then(|| sites.choose())?));
             }
         }
     }
@@ -357,6 +362,7 @@ impl Campaign<'_> {
             cause,
             is_first: false,
             has_first_start_crash: report.has_first_start_crash,
+            has_majority_lost_power: report.has_majority_lost_power,
         };
         self.take_failure(run, is_saved);
         if self.plan.stops_at_first_failure { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }

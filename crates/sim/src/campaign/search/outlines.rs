@@ -36,6 +36,7 @@ pub(super) struct Outlines {
     start: u64,
     /// The value of `count` at which the next shared start begins.
     next_start: usize,
+    runs_per_start_max: usize,
 }
 
 impl Lengths {
@@ -87,10 +88,19 @@ impl Lengths {
 }
 
 impl Outlines {
-    pub(super) fn new(master_seed: u64, lengths: &Lengths) -> Self {
+    /// The runs of one start have the same settings. So if the test varies them, starts change often.
+    pub(super) fn new(master_seed: u64, lengths: &Lengths, has_settings: bool) -> Self {
         // A short value keeps the replay line short.
         let start = Stream::from_seed(master_seed).fork("starts").nth(0) >> 36;
-        Self { lengths: lengths.short.clone(), count: 0, full_count: 0, start, next_start: 0 }
+        let runs_per_start_max = if has_settings { RUNS_PER_SETTINGS } else { RUNS_PER_START_MAX };
+        Self {
+            lengths: lengths.short.clone(),
+            count: 0,
+            full_count: 0,
+            start,
+            next_start: 0,
+            runs_per_start_max,
+        }
     }
 
     /// The outline of the next run with a new seed. If the search `may_pass`, it gets enough full runs for that verdict.
@@ -106,7 +116,7 @@ impl Outlines {
         let has_own_start = position == 0 || self.count < OWN_STARTS_FIRST;
         if !has_own_start && self.count >= self.next_start {
             self.start += 1;
-            self.next_start = self.count + self.count.clamp(CYCLE, RUNS_PER_START_MAX);
+            self.next_start = self.count + self.count.max(CYCLE).min(self.runs_per_start_max);
         }
         self.count += 1;
         self.full_count += usize::from(length.is_none());
@@ -152,6 +162,7 @@ const CYCLE: usize = 16;
 /// Number of runs at the beginning of a search that have a start of their own.
 pub(crate) const OWN_STARTS_FIRST: usize = 4;
 const RUNS_PER_START_MAX: usize = 256;
+const RUNS_PER_SETTINGS: usize = 6;
 const FULL_RUNS_OF_PASS: usize = 16;
 
 #[cfg(test)]
@@ -176,7 +187,7 @@ mod tests {
         for (may_pass, runs, expected) in
             [(false, 64, [48, 12, 4]), (true, 64, [33, 15, 16]), (true, 128, [81, 27, 20])]
         {
-            let mut outlines = Outlines::new(0, &lengths);
+            let mut outlines = Outlines::new(0, &lengths, false);
             let all: Vec<Outline> = (0..runs).map(|_| outlines.next(may_pass)).collect();
             let count = |seconds: Option<u64>| {
                 all.iter().filter(|it| it.length == seconds.map(Duration::from_secs)).count()

@@ -232,6 +232,41 @@ impl Contents {
         lost.iter().collect()
     }
 
+    /// Number of pages of which [`Self::lose`] would lose a sector.
+    pub(super) fn dirty_pages(&self, write: u64) -> u32 {
+        let dirty =
+            self.cached.values().filter(|it| it.first_write <= write && it.effect != WriteEffect::Lost);
+        let pages: BTreeSet<u64> = dirty.map(|cached| self.page_of(cached.sector)).collect();
+        u32::try_from(pages.len()).unwrap_or(u32::MAX)
+    }
+
+    /// Prepares write number `write`. Linux writes back whole pages, so that saves the lost sectors beside it.
+    pub(super) fn dirty_lost_pages(&mut self, range: &Range<u64>, write: u64) {
+        let page_bytes = self.page_bytes();
+        let sectors =
+            self.sectors_in(&(range.start / page_bytes * page_bytes..range.end.next_multiple_of(page_bytes)));
+        for (_, cached) in self.cached.range_mut(sectors).filter(|(_, it)| it.effect == WriteEffect::Lost) {
+            cached.effect = WriteEffect::Written;
+            cached.first_write = write;
+            cached.last_write = write;
+        }
+    }
+
+    /// Changes a byte in the cache and on the medium, wherever it has the value `from`.
+    pub(super) fn replace_byte(&mut self, offset: u64, [from, to]: [u8; 2]) {
+        let size = self.sector_bytes as u64;
+        let cached =
+            self.cached.get_mut(&(offset / size)).map(|cached| &mut cached.bytes[to_index(offset % size)]);
+        if let Some(byte) = cached.filter(|byte| **byte == from) {
+            *byte = to;
+        }
+        let mut stored = [0];
+        self.read_medium(offset, &mut stored);
+        if stored == [from] {
+            self.media.write(offset, &[to]);
+        }
+    }
+
     /// Removes lost sectors from the cache, so that reads return the bytes on the medium again.
     pub(super) fn forget_lost(&mut self) {
         self.cached.retain(|_, cached| cached.effect != WriteEffect::Lost);

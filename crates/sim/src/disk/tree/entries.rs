@@ -2,7 +2,8 @@
 
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use samestep_provider_traits::{Attributes, NewEntry, simulator};
 
@@ -167,6 +168,21 @@ impl Tree {
         self.changes.push(Change::new(inode, Some(name), None));
         self.has_removed_dirs = true;
         Ok(())
+    }
+
+    /// Removes all but the trees at `tops` and the directories above them.
+    pub(in crate::disk) fn keep_only(&mut self, tops: &[PathBuf]) {
+        self.user = Some(Arc::new(simulator::User::root()));
+        for (path, inode) in self.paths().into_iter().rev() {
+            let is_above = self.is_directory(inode) && tops.iter().any(|top| top.starts_with(&path));
+            if !is_above && !tops.iter().any(|top| path.starts_with(top)) {
+                let removed =
+                    if self.is_directory(inode) { self.remove_dir(&path) } else { self.remove(&path) };
+                removed.expect("the entries of a directory must be removed before it");
+            }
+        }
+        self.user = None;
+        self.preloaded.retain(|path| tops.iter().any(|top| path.starts_with(top)));
     }
 
     /// Changes the link counts for an entry of `directory`. The `..` of a subdirectory is a link, too.

@@ -209,7 +209,7 @@ impl Tree {
     }
 
     /// All paths that can be reached from the root, without the root itself.
-    fn paths(&self) -> BTreeMap<PathBuf, InodeId> {
+    pub(super) fn paths(&self) -> BTreeMap<PathBuf, InodeId> {
         let mut paths = BTreeMap::new();
         let mut to_visit = vec![(ROOT, PathBuf::new())];
         while let Some((dir, path)) = to_visit.pop() {

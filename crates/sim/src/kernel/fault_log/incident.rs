@@ -63,6 +63,8 @@ pub(crate) enum Happened {
     Healed {
         id: u64,
     },
+    /// A setting, an upgrade or a repair, as a sentence.
+    Operated(String),
     /// The time of chaos ended.
     FaultsEnded,
     /// A check failed, or a task panicked.

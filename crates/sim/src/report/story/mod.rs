@@ -105,6 +105,7 @@ pub(super) fn story(log: &FaultLog, nodes: &[String]) -> Vec<Entry> {
     entries.extend(pauses(incidents, &names));
     entries.extend(incidents.iter().filter_map(|incident| signal(incident, &names)));
     entries.extend(incidents.iter().filter_map(|incident| at_code_site(incident, &names)));
+    entries.extend(incidents.iter().filter_map(operation));
     entries.extend(together(
         incidents,
         &names,
@@ -149,6 +150,11 @@ fn signal(incident: &Incident, names: &Names<'_>) -> Option<Entry> {
     let (Happened::Signalled(number), Some(node)) = (&incident.what, incident.node) else { return None };
     let text = format!("the test sends signal {number} to {}", names.of(node));
     Some(Entry::new(incident, Kind::Fault, vec![node], text))
+}
+
+fn operation(incident: &Incident) -> Option<Entry> {
+    let Happened::Operated(text) = &incident.what else { return None };
+    Some(Entry::new(incident, Kind::Fault, incident.node.into_iter().collect(), text.clone()))
 }
 
 fn at_code_site(incident: &Incident, names: &Names<'_>) -> Option<Entry> {

@@ -5,9 +5,14 @@
 //!
 //! The seed alone decides when each burst is due, and each has its own section of decisions. So shrinking can remove
 //! one burst without moving the others.
+//!
+//! Some runs have a [`Sequence`] of faults instead.
 
+mod aim;
+mod chain;
 mod outage;
 mod pace;
+mod stall_crash;
 
 use std::future::poll_fn;
 use std::ops::Range;
@@ -22,10 +27,13 @@ use crate::scenario::cluster::Cluster;
 use crate::scenario::decider::Decider;
 use crate::scenario::event_faults::{EventFaults, next_fired};
 use crate::scenario::race::{Either, race};
+use crate::world::nodes::code_sites::StallCrashes;
 use crate::world::{SimWorld, WorldState, enter};
 
+pub(crate) use chain::Chain;
 pub(crate) use outage::Outages;
 pub(crate) use pace::Pace;
+pub(super) use pace::RECOVERY_MIN;
 
 /// The bursts of one run, and the faults that they can have.
 #[derive(Debug)]
@@ -40,6 +48,16 @@ pub(crate) struct Bursts {
     pub(super) outages: Option<Outages>,
     /// See [`Progress::is_eager`](crate::kernel::progress::Progress::is_eager).
     pub(super) is_eager: bool,
+    /// Whether an outage can be that of a disk.
+    pub(super) has_disk_hangs: bool,
+    pub(super) sequence: Option<Sequence>,
+}
+
+/// Faults that replace the bursts, because a bug can need one right after another.
+#[derive(Debug)]
+pub(crate) enum Sequence {
+    Chain(Chain),
+    StallCrashes(StallCrashes, Outages),
 }
 
 impl Bursts {
@@ -77,10 +95,19 @@ enum Site {
     Attrition,
     LastPowerCut,
     FirstKill,
+    DiskHang,
 }
 
 impl Driver {
     async fn run(&self) -> Option<()> {
+        match &self.bursts.sequence {
+            None => self.run_bursts().await,
+            Some(Sequence::Chain(chain)) => self.run_chain(chain).await,
+            Some(Sequence::StallCrashes(_, outages)) => self.crash_after_stalls(outages).await,
+        }
+    }
+
+    async fn run_bursts(&self) -> Option<()> {
         let pace = self.bursts.pace;
         let schedule = self.decider(Site::Schedule);
         let last_due = pace.last_due(&schedule)?;
@@ -155,7 +182,15 @@ impl Driver {
                     _ => self.next_event(Arming::Burst { rarity: self.rarity()? }, ends_at).await,
                 };
             }
-            outages.inject(&outage, fired).await?;
+            let hang = self.decider(Site::DiskHang);
+            if self.bursts.has_disk_hangs && hang.happens(Chance::one_in(1, 8))? {
+                // An operation that waits for the disk would outlast the faults.
+                outages
+                    .hang_disk(&hang, fired, self.bursts.pace.duration().saturating_sub(self.now()?))
+                    .await?;
+            } else {
+                outages.inject(&outage, fired).await?;
+            }
             return Some(true);
         }
         self.open()?;

@@ -13,6 +13,7 @@ use crate::net::Partition;
 use crate::scenario::attrition::{Attrition, Limits};
 use crate::scenario::cluster::Cluster;
 use crate::scenario::decider::Decider;
+use crate::world::enter;
 
 /// The outages that a test allows.
 #[derive(Clone, Debug)]
@@ -48,17 +49,13 @@ impl Outages {
             return Some(());
         }
         let kind = kinds[decider.index(kinds.len())?];
-        let drawn = servers[decider.index(servers.len())?];
-        let last_answerer = cluster.world()?.shared.core.borrow().kernel.progress.last_answerer;
-        let focus =
-            fired.map(|fired| fired.node).or(last_answerer).and_then(|node| cluster.index_of_node(node));
-        let first = focus.filter(|index| servers.contains(index)).unwrap_or(drawn);
+        let first = focus(decider, &servers, fired)?;
         // The servers of one kind, beginning with `first`.
         let mut group: Vec<usize> =
             servers.iter().copied().filter(|it| cluster.are_alike(*it, first)).collect();
         let position = group.iter().position(|index| *index == first)?;
         group.rotate_left(position);
-        let long = self.duration / 8..self.duration / 4 * 3;
+        let long = self.long_time();
         match kind {
             Kind::PowerCutOfAll => self.cut_all_power(decider, fired).await,
             Kind::PowerCutOfMajority => {
@@ -79,6 +76,51 @@ impl Outages {
                 Some(())
             }
         }
+    }
+
+    /// Lets the disk of a server hang, for at most `limit`. Unlike a pause, this leaves its other threads running.
+    pub(super) async fn hang_disk(
+        &self,
+        decider: &Decider<'_>,
+        fired: Option<Fired>,
+        limit: Duration,
+    ) -> Option<()> {
+        let cluster = decider.cluster();
+        let servers = self.limits.servers(cluster);
+        if servers.is_empty() || cluster.refuses_faults() {
+            return Some(());
+        }
+        let (node, time) =
+            (cluster.node(focus(decider, &servers, fired)?), decider.within(&self.long_time())?.min(limit));
+        enter(cluster.world()?.shared.id, |core| {
+            let until = core.kernel.now.after(time);
+            core.disks.hang(&mut core.kernel, node, until);
+        });
+        cluster.faults_go_on_after(time).await.then_some(())
+    }
+
+    /// Crashes a server, unless the test forbids that now, and returns when it has booted again.
+    pub(super) async fn reboot(
+        &self,
+        decider: &Decider<'_>,
+        index: usize,
+        keeps_majority: bool,
+    ) -> Option<()> {
+        let cluster = Some(decider.cluster()).filter(|_| self.families.contains(&FaultFamily::Crash))?;
+        let beyond_minority =
+            || (!keeps_majority && self.limits.allows_outage(cluster, index)).then(|| vec![index]);
+        let victims = self.limits.victims(cluster, index, false).or_else(beyond_minority)?;
+        victims.iter().try_for_each(|index| self.take_down(decider, *index))?;
+        cluster.faults_go_on_after(self.short_downtime().start).await.then_some(())?;
+        for index in victims {
+            cluster.bring_up(index);
+        }
+        Some(())
+    }
+
+    /// Crashes a server. By default, that kills only its process.
+    pub(super) fn take_down(&self, decider: &Decider<'_>, index: usize) -> Option<()> {
+        self.crash_one(decider, &[Clean, LosesAll, LosesAll, Mixed], index)
     }
 
     pub(super) async fn cut_all_power(&self, decider: &Decider<'_>, fired: Option<Fired>) -> Option<()> {
@@ -126,11 +168,7 @@ impl Outages {
         let cluster = decider.cluster();
         let mut boots = Vec::new();
         for index in servers.iter().copied().filter(|index| self.limits.allows_outage(cluster, *index)) {
-            if !self.has_given_disks {
-                let kind = kinds[decider.index(kinds.len())?];
-                cluster.world()?.shared.core.borrow_mut().disks.set_next_crash(cluster.node(index), kind);
-            }
-            cluster.take_down(index, Down::Crash);
+            self.crash_one(decider, kinds, index)?;
             boots.push((decider.duration(downtime)?, index));
         }
         boots.sort_unstable();
@@ -140,6 +178,16 @@ impl Outages {
             cluster.bring_up(index);
             waited = after;
         }
+        Some(())
+    }
+
+    fn crash_one(&self, decider: &Decider<'_>, kinds: &[CrashKind], index: usize) -> Option<()> {
+        let cluster = decider.cluster();
+        if !self.has_given_disks {
+            let kind = kinds[decider.index(kinds.len())?];
+            cluster.world()?.shared.core.borrow_mut().disks.set_next_crash(cluster.node(index), kind);
+        }
+        cluster.take_down(index, Down::Crash);
         Some(())
     }
 
@@ -158,10 +206,23 @@ impl Outages {
         Some(())
     }
 
+    fn long_time(&self) -> Range<Duration> {
+        self.duration / 8..self.duration / 4 * 3
+    }
+
     fn short_downtime(&self) -> Range<Duration> {
         let recovery = &self.limits.attrition.recovery;
         if *recovery == Attrition::default().recovery { DOWNTIME } else { recovery.clone() }
     }
+}
+
+/// The server of the event `fired`, or else the one that clients use, or else any of `servers`.
+fn focus(decider: &Decider<'_>, servers: &[usize], fired: Option<Fired>) -> Option<usize> {
+    let cluster = decider.cluster();
+    let drawn = servers[decider.index(servers.len())?];
+    let last_answerer = cluster.world()?.shared.core.borrow().kernel.progress.last_answerer;
+    let focus = fired.map(|fired| fired.node).or(last_answerer).and_then(|node| cluster.index_of_node(node));
+    Some(focus.filter(|index| servers.contains(index)).unwrap_or(drawn))
 }
 
 /// Separates the servers at `indices` from the others for `time`.
@@ -196,7 +257,7 @@ async fn partition(decider: &Decider<'_>, indices: &[usize], time: Duration) -> 
     cluster.faults_go_on_after(time).await.then_some(())
 }
 
-fn nodes_with(cluster: &Cluster, role: Role) -> Vec<NodeId> {
+pub(super) fn nodes_with(cluster: &Cluster, role: Role) -> Vec<NodeId> {
     (0..cluster.len())
         .filter(|index| cluster.peer(*index).role == role)
         .map(|index| cluster.node(index))

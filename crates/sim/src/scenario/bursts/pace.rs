@@ -39,8 +39,15 @@ impl Pace {
     ) -> Option<Self> {
         let kinds: &[Option<Kind>] = if is_datacenter { &DATACENTER } else { &SWARM };
         let index = choices.pick(ChoiceFamily::Setup, SITE, kinds.len() as u64);
-        let unit = (duration / 10).min(UNIT_MAX);
-        Some(Self { kind: kinds[usize::try_from(index).unwrap_or(0)]?, duration, unit, hits_setup })
+        Some(Self {
+            kind: kinds[usize::try_from(index).unwrap_or(0)]?,
+            hits_setup,
+            ..Self::frequent(duration)
+        })
+    }
+
+    pub(in crate::scenario) fn frequent(duration: Duration) -> Self {
+        Self { kind: Kind::Frequent, duration, unit: (duration / 10).min(UNIT_MAX), hits_setup: false }
     }
 
     /// The system is as slow as in a full run. So a short one has fewer bursts, and not briefer ones.
@@ -137,5 +144,5 @@ const UNIT_MAX: Duration = Duration::from_secs(1);
 const GAP_MIN: Duration = Duration::from_micros(1);
 const SPARSE_GAP_MAX: Duration = Duration::from_secs(30);
 /// In less time, few systems recover from a burst and work again.
-const RECOVERY_MIN: Duration = Duration::from_secs(4);
+pub(in crate::scenario) const RECOVERY_MIN: Duration = Duration::from_secs(4);
 const RECOVERY_MAX: Duration = Duration::from_secs(60);

@@ -21,6 +21,8 @@ pub(crate) struct Evidence {
     pub(crate) has_only_brief_clients: bool,
     /// The faults that the file rules out, and the data that power cuts spare.
     pub(crate) untried: BTreeSet<String>,
+    /// The values of `vary` and the versions of `upgrade`, each with whether a run had it.
+    pub(crate) options: BTreeMap<String, bool>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -52,6 +54,21 @@ impl Evidence {
         self.other_checks.extend(other.other_checks);
         self.has_only_brief_clients &= other.has_only_brief_clients;
         self.untried.extend(other.untried);
+        other.options.into_iter().for_each(|(text, is_used)| self.note_option(text, is_used));
+    }
+
+    pub(super) fn note_option(&mut self, text: String, is_used: bool) {
+        *self.options.entry(text).or_default() |= is_used;
+    }
+
+    /// A sentence with the options that no run had, if there are any.
+    pub(crate) fn unused_options(&self) -> Option<String> {
+        let unused: Vec<&str> =
+            self.options.iter().filter(|(_, is_used)| !**is_used).map(|(it, _)| it.as_str()).collect();
+        let (shown, rest) = unused.split_at(unused.len().min(OPTIONS_SHOWN_MAX));
+        let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
+        let advice = "which no run had. Make more runs, or longer ones for many versions";
+        (!shown.is_empty()).then(|| format!("{}{more}, {advice}", shown.join(", ")))
     }
 
     /// The checks that could have failed. `assertions` is the number of those.
@@ -101,3 +118,5 @@ impl fmt::Display for Doubt {
         })
     }
 }
+
+const OPTIONS_SHOWN_MAX: usize = 8;

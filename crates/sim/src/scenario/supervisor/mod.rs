@@ -2,6 +2,8 @@
 //! them, and this module connects both to the world.
 
 pub(crate) mod evidence;
+mod operations;
+pub(crate) mod operator;
 pub(crate) mod process;
 pub(crate) mod rules;
 pub(crate) mod summary;
@@ -19,8 +21,9 @@ use std::time::Duration;
 
 use crate::failure::Failure;
 use crate::kernel::NodeId;
-use crate::kernel::fault_log::incident::OUTPUT;
+use crate::kernel::fault_log::incident::{Happened, OUTPUT};
 use crate::scenario::context::SimContext;
+use crate::scenario::supervisor::operator::disk_failure::DiskFailure;
 use crate::world::{WorldState, enter, registry};
 use process::{Policy, Process, Role, State};
 use rules::{Rules, Stage};
@@ -47,6 +50,12 @@ pub struct Supervision {
     pub known: Vec<String>,
     /// Sentences about the faults that the file rules out.
     pub untried: Vec<String>,
+    /// The failures that a disk can have, each with the indices of its services. No list is empty.
+    pub disk_failures: Vec<(DiskFailure, Vec<usize>)>,
+    /// A sentence for each varied variable that does not have its default.
+    pub changes: Vec<String>,
+    /// Each value of each varied variable in words, with whether this run has it.
+    pub values: Vec<(String, bool)>,
 }
 
 /// The time for which each undeclared service was up in the run without faults, unless it exited with 0.
@@ -122,7 +131,10 @@ impl Supervisor {
     /// The node of a service boots.
     pub fn handle_boot(&self, index: usize) {
         self.with_world(|inner, core, _| {
-            inner.rules.processes[index].handle_boot();
+            if let Some(line) = inner.rules.processes[index].handle_boot() {
+                inner.narrate(core, &line);
+                core.kernel.incident(Some(inner.nodes[index]), || Happened::Operated(line));
+            }
             // Its program may have ended without a restart.
             inner.count_as_up(core, index, false);
         });
@@ -293,6 +305,14 @@ impl Inner {
         self.observe(core);
         let process = &mut self.rules.processes[index];
         let name = process.policy.name.clone();
+        let has_failed_disk = self.nodes.get(index).is_some_and(|node| core.disks.has_failed(*node));
+        if has_failed_disk && !matches!(exit.status, Status::Broken(_)) && self.final_uptimes.is_none() {
+            let line = format!("after the failure of its disk, {}", narrated(&exit, &name));
+            let restart_at = process.handle_allowed_exit(now, exit);
+            self.narrate(core, &line);
+            self.count_as_up(core, index, false);
+            return Some(restart_at);
+        }
         if exit.is_success() && process.policy.role == Role::Server && process.need().is_none() {
             self.needs_reference |= self.reference.is_none();
             let uptime = self.reference.as_ref().and_then(|uptimes| uptimes.get(&name));

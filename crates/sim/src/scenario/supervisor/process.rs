@@ -20,6 +20,8 @@ pub struct Policy {
     pub health_check: Option<HealthCheck>,
     /// Whether another service waits until it has ended.
     pub is_awaited: bool,
+    /// The images or commands that follow its first one.
+    pub upgrades: Vec<String>,
 }
 
 /// Only servers crash and pause.
@@ -57,6 +59,7 @@ pub enum HealthCheck {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub(super) struct Process {
     pub(super) policy: Policy,
     pub(super) state: State,
@@ -69,6 +72,9 @@ pub(super) struct Process {
     pub(super) has_callers: bool,
     /// Whether it has exited with 0 sooner than its uptime in the run without faults.
     pub(super) has_ended_early: bool,
+    /// Number of its upgrades so far.
+    pub(super) version: usize,
+    pub(super) is_upgrade_due: bool,
     errors_in_boot: u32,
     /// The time of the first failure since the delay of restarts was reset.
     failing_since: Option<Duration>,
@@ -120,6 +126,7 @@ impl Policy {
             retries: None,
             health_check: None,
             is_awaited: false,
+            upgrades: Vec::new(),
         }
     }
 }
@@ -136,6 +143,8 @@ impl Process {
             health: Health::default(),
             has_callers: false,
             has_ended_early: false,
+            version: 0,
+            is_upgrade_due: false,
             errors_in_boot: 0,
             failing_since: None,
             output: Default::default(),
@@ -143,8 +152,16 @@ impl Process {
         }
     }
 
-    pub(super) const fn handle_boot(&mut self) {
+    /// Returns a sentence if this boot brings an upgrade.
+    pub(super) fn handle_boot(&mut self) -> Option<String> {
         self.errors_in_boot = 0;
+        if self.state == State::Restarting {
+            self.state = State::Down;
+        }
+        std::mem::take(&mut self.is_upgrade_due).then(|| {
+            self.version += 1;
+            format!("{} is upgraded to {}", self.policy.name, self.policy.upgrades[self.version - 1])
+        })
     }
 
     pub(super) fn handle_start(&mut self, now: Duration) {
@@ -185,6 +202,14 @@ impl Process {
         }
         let failing_time = now - *self.failing_since.get_or_insert(now);
         restarts.then(|| now + (failing_time / 4).clamp(DELAY_MIN, DELAY_MAX))
+    }
+
+    /// Handles an exit that a failed disk explains. Returns the time of the next start, whatever the policy is.
+    pub(super) fn handle_allowed_exit(&mut self, now: Duration, exit: Exit) -> Duration {
+        self.handle_down();
+        self.state = State::Restarting;
+        self.last_end = Some(End { at: now, exit, is_excused: true });
+        now + DELAY_MIN
     }
 
     pub(super) fn handle_health(&mut self, now: Duration, result: Exit) {

@@ -10,6 +10,7 @@ use super::violation::{LAST_OUTPUT, Status, quoted};
 use super::{Inner, Supervisor, Uptimes};
 use crate::failure::known::Known;
 use crate::kernel::NodeId;
+use crate::kernel::fault_log::incident::Happened;
 use crate::scenario::cluster::MemberPlan;
 use crate::world::WorldState;
 
@@ -21,6 +22,8 @@ pub(crate) struct Summary {
     pub(crate) clients_end: Option<Duration>,
     /// Whether the run is void, because it needs the uptimes of the run without faults.
     pub(crate) needs_reference: bool,
+    /// Whether other runs can have other settings.
+    pub(crate) has_settings: bool,
 }
 
 impl Supervisor {
@@ -35,6 +38,13 @@ impl Supervisor {
         inner.narrator = Some(node_of(&inner.settings.narrator));
         inner.reference = reference;
         core.diagnostics.known = Known::new(&inner.settings.known);
+        for text in &inner.settings.changes {
+            core.kernel.incident(None, || Happened::Operated(text.clone()));
+        }
+    }
+
+    pub(crate) fn has_settings(&self) -> bool {
+        !self.0.borrow().settings.values.is_empty()
     }
 
     /// Whether the Compose file has added this member.
@@ -47,6 +57,12 @@ impl Supervisor {
     pub(crate) fn summary(&self, core: &WorldState, has_other_checks: bool) -> Summary {
         let inner = self.0.borrow();
         let mut evidence = inner.evidence();
+        evidence.options.extend(inner.settings.values.iter().cloned());
+        for process in &inner.rules.processes {
+            for (index, version) in process.policy.upgrades.iter().enumerate() {
+                evidence.note_option(format!("the upgrade to {version}"), index < process.version);
+            }
+        }
         if has_other_checks && inner.final_uptimes.is_some() {
             let checker = inner.settings.checker.as_ref().map(|name| format!("the history (checker {name})"));
             evidence.other_checks.insert(checker.unwrap_or_else(|| "the test's own checks".to_owned()));
@@ -65,6 +81,7 @@ impl Supervisor {
             uptimes,
             clients_end: inner.clients_end(),
             needs_reference: inner.needs_reference,
+            has_settings: !inner.settings.values.is_empty(),
         }
     }
 }

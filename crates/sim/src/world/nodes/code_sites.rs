@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use samestep_provider_traits::simulator::{SiteAction, SiteHit, SiteNote, SitePlan};
 
+use crate::kernel::triggers::{Fired, Source};
+use crate::kernel::{Kernel, NodeId};
 use crate::random::choice::{ChoiceKey, Choices};
 use crate::random::stream::{Stream, scale};
 
@@ -13,7 +15,10 @@ use crate::random::stream::{Stream, scale};
 pub(crate) struct CodeSites {
     /// `None` if the chaos of the test has no such faults.
     policy: Option<Policy>,
+    allowed: Allowed,
     is_survey: bool,
+    /// The time of each site's last stall that could end in a crash.
+    stalled_at: BTreeMap<u32, Duration>,
     /// Whether the run is in a shared start, after which this is replaced.
     pub(crate) is_undecided: bool,
     /// Whether faults have begun, and are not healed yet.
@@ -26,6 +31,15 @@ pub(crate) struct CodeSites {
 pub(crate) struct Allowed {
     pub(crate) stalls: bool,
     pub(crate) kills: bool,
+    pub(crate) crashes: Option<StallCrashes>,
+}
+
+/// The stalls of a run that end in a crash, if their server has synced meanwhile. The numbers are values on a tape.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StallCrashes {
+    /// Those with a race. That spends no restart on data that no other thread has changed.
+    AfterRaces = 1,
+    Always = 2,
 }
 
 /// The way in which a seed draws its faults. The tape has their outcomes, so a replay does not depend on it.
@@ -45,6 +59,8 @@ pub(crate) struct SitesSeen {
     /// By site. A survey counts only those at which it sees shared data.
     pub(crate) hits: BTreeMap<u32, u64>,
     pub(crate) stores: BTreeSet<u32>,
+    /// The sites that a survey has seen on servers, each with whether it is an atomic instruction.
+    pub(crate) on_servers: BTreeMap<u32, bool>,
     /// See [`SiteNote::Blocks`].
     pub(crate) blocking: Vec<u32>,
     /// In the order of their times.
@@ -63,7 +79,7 @@ pub(crate) struct SiteFault {
 impl CodeSites {
     pub(crate) fn new(seed: u64, allowed: Allowed, is_survey: bool) -> Self {
         let policy = (allowed.stalls || allowed.kills).then(|| Policy::draw(seed, allowed));
-        Self { policy, is_survey, ..Self::default() }
+        Self { policy, allowed, is_survey, ..Self::default() }
     }
 
     pub(crate) fn plan(&mut self, choices: &Choices) -> Option<SitePlan> {
@@ -78,18 +94,34 @@ impl CodeSites {
         Some(choices.code_sites()).filter(|sites| !sites.is_empty()).map(SitePlan::Chosen)
     }
 
-    pub(crate) fn decide(&mut self, choices: &mut Choices, hit: SiteHit) -> Option<SiteAction> {
+    pub(crate) fn decide<E>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        node: Option<NodeId>,
+        hit: SiteHit,
+    ) -> Option<SiteAction> {
         self.count_hit(hit.site);
-        let policy = self.policy.as_ref().filter(|_| self.are_active && !choices.are_faults_stopped())?;
-        let may_draw =
-            self.seen.faults.len() < policy.faults_max && (policy.overlaps || !hit.is_during_stall);
+        let policy =
+            self.policy.as_ref().filter(|_| self.are_active && !kernel.choices.are_faults_stopped())?;
+        let (now, server) = (kernel.now.since_start(), node.filter(|node| kernel.progress.can_crash(*node)));
+        // The rest leaves time for the sites that run less often.
+        let has_rested = self.stalled_at.get(&hit.site).is_none_or(|time| now >= *time + SITE_REST);
+        let may_draw = self.seen.faults.len() < policy.faults_max
+            && (policy.overlaps || !hit.is_during_stall)
+            && (self.allowed.crashes.is_none() || (server.is_some() && has_rested));
         let Range { start, end } = policy.outcomes;
         let draw = |random| if may_draw { start + scale(random, end - start) } else { 0 };
-        let (key, outcome) = choices.at_code_site(hit.site, draw);
+        let (key, outcome) = kernel.choices.at_code_site(hit.site, draw);
         let action = match outcome {
             stall @ 1..KILL => SiteAction::Stall(STALL_MIN * (1 << (stall - 1))),
             // The crash of a node is the fault for its leaders.
-            KILL if !hit.is_leader => SiteAction::Kill,
+            KILL if !hit.is_leader && self.allowed.kills => SiteAction::Kill,
+            CRASH_AFTER_RACE | CRASH => {
+                self.stalled_at.insert(hit.site, now);
+                let source = Source::Stall(self.seen.faults.len());
+                server.inspect(|node| kernel.report(Fired { source, node: *node, peer: None }));
+                SiteAction::Stall(STALL_MAX)
+            }
             _ => return None,
         };
         self.seen.faults.push(SiteFault { key, outcome, is_race: false });
@@ -100,9 +132,10 @@ impl CodeSites {
         *self.seen.hits.entry(site).or_default() += 1;
     }
 
-    pub(crate) fn note(&mut self, site: u32, note: SiteNote) {
+    pub(crate) fn note(&mut self, site: u32, note: SiteNote, is_on_server: bool) {
         match note {
-            SiteNote::Shared { is_store } => {
+            SiteNote::Shared { is_store, is_atomic } => {
+                self.seen.on_servers.extend(is_on_server.then_some((site, is_atomic)));
                 self.count_hit(site);
                 self.seen.stores.extend(is_store.then_some(site));
             }
@@ -115,8 +148,25 @@ impl CodeSites {
     }
 }
 
+impl StallCrashes {
+    pub(crate) fn of(value: u64) -> Option<Self> {
+        [Self::AfterRaces, Self::Always].into_iter().find(|it| *it as u64 == value)
+    }
+}
+
+impl SiteFault {
+    /// Whether this stall ends in a crash, if its server has synced meanwhile.
+    pub(crate) const fn calls_for_crash(&self) -> bool {
+        self.outcome == CRASH || self.is_race
+    }
+}
+
 impl Policy {
     fn draw(seed: u64, allowed: Allowed) -> Self {
+        if let Some(crashes) = allowed.crashes {
+            let outcome = if crashes == StallCrashes::Always { CRASH } else { CRASH_AFTER_RACE };
+            return Self { outcomes: outcome..outcome + 1, overlaps: false, faults_max: STALLS_MAX };
+        }
         let mut random = Stream::from_seed(seed).fork("code sites");
         let mut one_of_four = || scale(random.next_u64(), 4);
         if allowed.kills && (!allowed.stalls || one_of_four() == 0) {
@@ -134,5 +184,10 @@ impl Policy {
 
 /// The outcome 1. Each further one doubles the time, up to 131 ms.
 const STALL_MIN: Duration = Duration::from_micros(16);
+pub(crate) const STALL_MAX: Duration = Duration::from_micros(16 << 13);
 const KILL: u64 = 15;
+/// These outcomes are the longest stall, which can end in a crash.
+const CRASH_AFTER_RACE: u64 = 16;
+const CRASH: u64 = 17;
+const SITE_REST: Duration = Duration::from_millis(400);
 const STALLS_MAX: usize = 256;

@@ -111,6 +111,7 @@ fn survey(access: &Access, operand: &Operand, registers: &Registers) {
     let site = SharedSite {
         site: access.site,
         is_store: matches!(access.kind, AccessKind::Write | AccessKind::Update),
+        is_atomic: access.kind == AccessKind::Synchronize && access.second_argument.is_none(),
     };
     let sites = if operand.reach == Reach::Processes {
         vec![site]

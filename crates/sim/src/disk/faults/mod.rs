@@ -1,5 +1,7 @@
 //! Decides whether a fault acts on an operation, by its rate and by its probability.
 
+pub(super) mod failure;
+
 use std::ops::Range;
 
 use crate::disk::choice_site::{ChoiceSite, range_nanos};

@@ -1,0 +1,85 @@
+//! Disks that fail.
+
+use samestep_test_support::{Missing, c, require};
+
+use crate::project::Project;
+
+fn store(mode: &str, faults: &str) -> Result<Project, Missing> {
+    let project = Project::new(&format!(
+        "
+services:
+  store: {{command: /store {mode}, scale: 2, volumes: [./store:/store:ro, /data, registry:/registry]}}
+  client: {{command: /store client, volumes: [./store:/store:ro]}}
+volumes: {{registry: }}
+x-samestep: {{clients: [client], duration: 4s, faults: {faults}}}
+"
+    ))?;
+    c::compile(&project.path(""), "store", include_str!("../record-store.c"), &[]);
+    Ok(project)
+}
+
+#[test]
+fn each_failure_shows_its_bug() {
+    for (failure, bug, story) in [
+        ("failed_fsync", "repeats-fsync", "a sync fails and loses its data (data/log"),
+        ("full_disk", "ignores-write", "the disk is full"),
+        ("flipped_bit", "has-no-checksum", "bits of durable data flip (data/log"),
+        ("lost_disk", "trusts-empty-disk", "its disk"),
+    ] {
+        let project = require!(store(bug, &format!("{{preset: none, with: [{failure}]}}")));
+        let report = project.expect("test --runs 8 --fail-fast --shrink 0", 1, "a confirmed record is wrong");
+        assert!(report.contains(story), "{report}");
+        project.expect("replay sim-failures/1", 1, story);
+    }
+}
+
+#[test]
+fn no_disk_fails_unless_the_file_asks() {
+    require!(store("repeats-fsync", "datacenter")).expect("test --runs 16", 0, "PASSED");
+}
+
+/// It has no `restart`, and it ends by a signal if a sync fails.
+#[test]
+fn a_server_may_stop_after_a_failure_of_its_disk() {
+    for preset in ["none", "datacenter"] {
+        let faults = format!("{{preset: {preset}, with: [failed_fsync, full_disk, flipped_bit, lost_disk]}}");
+        let report = require!(store("careful", &faults)).expect("test --runs 32", 0, "PASSED");
+        assert!(!report.contains("no server met"), "{report}");
+    }
+}
+
+fn with_script(script: &str, failure: &str) -> Result<Project, Missing> {
+    let project = Project::new(&format!(
+        "
+services:
+  a: {{command: /server, volumes: [./server:/server:ro, /data]}}
+  c: {{command: sleep 5}}
+x-samestep: {{clients: [c], duration: 4s, timeout: 1m, faults: {{preset: none, with: [{failure}]}}}}
+"
+    ))?;
+    project.script("server", script);
+    Ok(project)
+}
+
+#[test]
+fn a_server_must_work_again_after_the_repair() {
+    let script = "test ! -e /data/stopped || { echo the log is refused >&2; exit 1; }
+        for step in $(seq 20); do sleep 0.25; printf %5000s . >>/data/log || { : >/data/stopped; exit 1; }; done
+        exec sleep infinity";
+    require!(with_script(script, "full_disk")).expect(
+        "test --runs 8 --fail-fast --shrink 0",
+        1,
+        "the log is refused",
+    );
+}
+
+#[test]
+fn a_pass_names_a_failure_that_no_server_has_met() {
+    let project = require!(with_script("exec sleep infinity", "failed_fsync"));
+    project.expect("test --runs 4", 0, "not tried: `failed_fsync`");
+}
+
+#[test]
+fn a_disk_is_lost_only_if_its_server_has_a_replica() {
+    require!(with_script("exec sleep infinity", "lost_disk")).expect("test", 2, "that has a replica");
+}

@@ -1,0 +1,47 @@
+//! The values of the variables that a Compose file varies.
+//!
+//! Each is a decision on the tape of its run. Unlike other decisions, it also holds in a
+//! shared start. So all runs with one start draw the same values.
+
+use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape, is_branched};
+use crate::random::stream::{Stream, scale};
+
+/// The origin of the values. Two runs can share a start only if theirs is equal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Settings {
+    /// From this seed.
+    Drawn(u64),
+    Taped(Tape),
+}
+
+impl Settings {
+    /// Those of a run with these decisions. If the run draws its decisions, `seed` decides.
+    pub(crate) fn of(tape: Option<&Tape>, seed: u64) -> Self {
+        let Some(tape) = tape.filter(|tape| !is_branched(tape)) else { return Self::Drawn(seed) };
+        Self::Taped(
+            tape.iter().filter(|(key, _)| is_setting(key)).map(|(key, value)| (*key, *value)).collect(),
+        )
+    }
+
+    /// Returns the entry for the variable at `index`, which has `count` values.
+    pub(crate) fn pick(&self, index: u32, count: u64) -> (ChoiceKey, u64) {
+        let key = ChoiceKey { family: ChoiceFamily::Setup, place: SITES.start + index, number: 0 };
+        assert!(is_setting(&key), "a test must have fewer variables than there are sites");
+        let value = match self {
+            Self::Drawn(seed) => {
+                // The seeds of shared starts follow each other, so they meet all values in turn.
+                let offset = scale(Stream::from_seed(seed / count).fork("settings").nth(index.into()), count);
+                (seed % count + offset) % count
+            }
+            Self::Taped(tape) => tape.get(&key).map_or(0, |value| (*value).min(count - 1)),
+        };
+        (key, value)
+    }
+}
+
+pub(crate) fn is_setting(key: &ChoiceKey) -> bool {
+    key.family == ChoiceFamily::Setup && SITES.contains(&key.place)
+}
+
+/// They follow the sites of the outline and of the paces.
+const SITES: std::ops::Range<u32> = 2_100..2_200;

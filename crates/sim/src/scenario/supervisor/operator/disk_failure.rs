@@ -1,0 +1,211 @@
+//! One failure of the disk of one server.
+//!
+//! The server may exit then, or refuse to work. Clients cannot know that this is allowed, so the operator repairs the
+//! disk and restarts the server. From then on, all rules apply again.
+
+use std::time::Duration;
+
+use samestep_provider_traits::TimeProvider;
+
+use super::{Operator, POLL_TIME, Stop};
+use crate::disk::Disks;
+use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::fault_log::incident::Happened;
+use crate::kernel::time::SimTime;
+use crate::kernel::{Down, NodeId};
+use crate::providers::SimTimeProvider;
+use crate::random::choice::Chance;
+use crate::scenario::race::race;
+use crate::world::enter;
+
+/// The failures that a Compose file can ask for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DiskFailure {
+    /// One fsync fails, and loses its data.
+    FailedSync,
+    /// No block can be allocated for some time.
+    Full,
+    /// One bit of a file flips.
+    FlippedBit,
+    /// The server boots with an empty disk.
+    Lost,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Plan {
+    failure: DiskFailure,
+    service: usize,
+    node: NodeId,
+    member: usize,
+    due: Duration,
+    /// The end of a full disk.
+    until: Duration,
+    /// The restart that makes the server read its files, and the earliest time for it.
+    restart: Option<(Stop, Duration)>,
+    /// Whether the run has no bursts. The recovery from a crash can write the lost data again, and so hide a bug.
+    pub(super) is_alone: bool,
+}
+
+impl DiskFailure {
+    /// All failures.
+    pub const ALL: [Self; 4] = [Self::FailedSync, Self::Full, Self::FlippedBit, Self::Lost];
+
+    /// Its name in a Compose file.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::FailedSync => "failed_fsync",
+            Self::Full => "full_disk",
+            Self::FlippedBit => "flipped_bit",
+            Self::Lost => "lost_disk",
+        }
+    }
+
+    /// The family in which it is counted, if a program meets it.
+    pub(crate) const fn family(self) -> FaultFamily {
+        match self {
+            Self::FailedSync => FaultFamily::SyncFailure,
+            Self::Full => FaultFamily::NoSpace,
+            Self::FlippedBit => FaultFamily::BitRot,
+            Self::Lost => FaultFamily::CrashAndWipe,
+        }
+    }
+}
+
+impl Operator {
+    pub(super) fn draw_disk_failure(&self) -> Option<Plan> {
+        let allowed = self.supervisor.disk_failures();
+        if allowed.is_empty() {
+            return None;
+        }
+        let (decider, schedule) = (self.decider(SITE), self.decider(SITE + 1));
+        let (failure, services) = &allowed[schedule.seeded_index(allowed.len())?];
+        let service = services[schedule.seeded_index(services.len())?];
+        let node = self.supervisor.node_of(service);
+        // A sync can take long to come. The other failures need data that they can destroy.
+        let eighth = self.duration / 8;
+        let times =
+            if *failure == DiskFailure::FailedSync { Duration::ZERO..eighth * 2 } else { eighth..eighth * 5 };
+        let due = schedule.seeded(&times)?;
+        let until = due + schedule.seeded(&(self.duration / 32..self.duration / 4))?;
+        let last = schedule.seeded(&(eighth * 7..self.duration))?;
+        let is_alone = schedule.seeded_index(2)? == 0;
+        let acts = decider.happens(Chance::ALWAYS)?;
+        let restarts = decider.happens(Chance::ALWAYS)? && (self.may_kill || self.may_shut_down);
+        let restart = Some((self.draw_stop(&decider)?, last)).filter(|_| restarts);
+        acts.then(|| Plan {
+            failure: *failure,
+            service,
+            node,
+            member: self.member_of(node),
+            due,
+            until,
+            restart,
+            is_alone,
+        })
+    }
+
+    pub(super) async fn fail_disk(self, plan: Plan) -> Option<()> {
+        self.sleep_until(plan.due).await?;
+        self.inject(plan).await?;
+        if let Some((stop, time)) =
+            plan.restart.filter(|_| matches!(plan.failure, DiskFailure::FailedSync | DiskFailure::Full))
+        {
+            race(self.sleep_until(time), self.repair_when_needed(plan, true)).await;
+            if self.wait_for_cluster(plan.member).await.is_some()
+                && self.stop(plan.member, stop).await.is_some()
+            {
+                self.repair(plan)?;
+                self.with_disks(|disks| disks.evict_lost_pages(plan.node))?;
+                self.boot(plan.member).await;
+            }
+        }
+        self.repair_when_needed(plan, false).await
+    }
+
+    async fn inject(&self, plan: Plan) -> Option<()> {
+        let Plan { node, member, .. } = plan;
+        if plan.failure == DiskFailure::FailedSync {
+            self.await_failed_sync(node).await;
+            self.with_disks(|disks| disks.disarm_sync_failure(node))?;
+            return self.with_disks(|disks| disks.has_failed(node))?.then_some(());
+        }
+        self.wait_for_cluster(member).await?;
+        match (plan.failure, plan.restart) {
+            (DiskFailure::Full, _) => {
+                let until = SimTime::ZERO.after(self.began_at + plan.until);
+                return self.with_disks(|disks| disks.fill(node, until));
+            }
+            (DiskFailure::Lost, _) => {
+                self.with_disks(|disks| disks.prepare_loss(node))?;
+                self.cluster.take_down(member, Down::CrashAndWipe);
+            }
+            (_, restart) => {
+                if let Some((stop, _)) = restart {
+                    self.stop(member, stop).await?;
+                }
+                enter(self.cluster.world()?.shared.id, |core| core.disks.flip_bit(&mut core.kernel, node));
+            }
+        }
+        self.boot(member).await;
+        Some(())
+    }
+
+    /// Returns when a sync has failed, or when faults are healed. The last round hits any sync.
+    async fn await_failed_sync(&self, node: NodeId) -> Option<()> {
+        for is_certain in [false, false, true] {
+            self.with_disks(|disks| disks.arm_sync_failure(node, is_certain))?;
+            let until = self.cluster.world()?.now() + self.duration / 4;
+            while is_certain || self.cluster.world()?.now() < until {
+                self.cluster.faults_go_on_after(POLL_TIME).await.then_some(())?;
+                if self.with_disks(|disks| disks.has_failed(node))? {
+                    return Some(());
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// Repairs the disk whenever its server has exited, or if the system does not recover. Returns when the run has
+    /// had its checks, and unless it `goes_on` also when the disk works.
+    async fn repair_when_needed(&self, plan: Plan, goes_on: bool) -> Option<()> {
+        let time = SimTimeProvider::new(&self.cluster.world()?);
+        // A replica that runs on an empty disk must catch up. Its old disk could hide that it does not.
+        let helps_clients = plan.failure != DiskFailure::Lost;
+        let has_failed = || self.with_disks(|disks| disks.has_failed(plan.node));
+        while !self.supervisor.is_finished() && (goes_on || has_failed()?) {
+            if has_failed()? && self.supervisor.needs_repair(plan.service, helps_clients) {
+                let was_up = self.cluster.is_up(plan.member);
+                self.cluster.end_process(plan.member, None);
+                self.repair(plan)?;
+                let cluster = self.cluster.clone();
+                drop(self.cluster.world()?.spawn(None, "restart after a repair", async move {
+                    time.sleep(REPAIR_TIME).await;
+                    was_up.then(|| cluster.bring_up(plan.member));
+                }));
+            }
+            time.sleep(POLL_TIME).await;
+        }
+        Some(())
+    }
+
+    fn repair(&self, plan: Plan) -> Option<()> {
+        let name = &self.cluster.peer(plan.member).name;
+        let text = match plan.failure {
+            DiskFailure::FlippedBit => Some(format!("{name} does not work, so its flipped bit is restored")),
+            DiskFailure::Lost => Some(format!("{name} does not work, so it gets its old disk back")),
+            DiskFailure::FailedSync | DiskFailure::Full => None,
+        };
+        enter(self.cluster.world()?.shared.id, |core| {
+            core.disks.repair(plan.node, core.kernel.now);
+            text.map(|text| core.kernel.incident(Some(plan.node), || Happened::Operated(text)))
+        });
+        Some(())
+    }
+
+    fn with_disks<T>(&self, body: impl FnOnce(&mut Disks) -> T) -> Option<T> {
+        Some(enter(self.cluster.world()?.shared.id, |core| body(&mut core.disks)))
+    }
+}
+
+const SITE: u32 = 0;
+const REPAIR_TIME: Duration = Duration::from_millis(500);
