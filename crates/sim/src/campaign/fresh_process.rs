@@ -14,6 +14,7 @@ use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::{self, Child, Command, ExitStatus, Stdio};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::thread;
 use std::time::Duration;
 
@@ -40,7 +41,7 @@ pub(crate) enum ProcessRole {
 pub(crate) fn enter_check(test: &TestName, scenario: &dyn Scenario) -> ProcessRole {
     let number = CHECKS.replace(CHECKS.get() + 1);
     let Ok(asked) = std::env::var(VARIABLE) else {
-        return ProcessRole::Own(test.test.clone().map(|test| FreshProcess { test, number }));
+        return ProcessRole::Own(test.test.clone().map(|test| FreshProcess::new(test, number)));
     };
     let asked: ChildRequest = match serde_json::from_str(&asked) {
         Ok(asked) => asked,
@@ -65,6 +66,9 @@ pub(crate) struct FreshProcess {
     test: String,
     /// Number of checks that the test made before this one.
     number: u32,
+    /// The process holds this for writing, and other runs for reading. The process repeats the test's set-up, which may
+    /// rewrite a file that runs read, such as a certificate or a program.
+    files: Arc<RwLock<()>>,
 }
 
 /// A fresh process gave no run to compare with. The check continues without it, and reports the error as a note.
@@ -100,6 +104,15 @@ struct ChildRequest {
 }
 
 impl FreshProcess {
+    fn new(test: String, number: u32) -> Self {
+        Self { test, number, files: Arc::default() }
+    }
+
+    /// Waits until no fresh process runs. None starts until the result is dropped.
+    pub(crate) fn exclude(&self) -> RwLockReadGuard<'_, ()> {
+        self.files.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Makes the test harness run only this test, even if it is ignored by default.
     fn arguments(&self) -> [&str; 3] {
         ["--exact", &self.test, "--include-ignored"]
@@ -117,6 +130,7 @@ impl FreshProcess {
             file: file.path().to_owned(),
         };
         let asked = serde_json::to_string(&asked).map_err(|error| FreshProcessError::Start(error.into()))?;
+        let _alone = self.files.write().unwrap_or_else(PoisonError::into_inner);
         let child = Command::new(std::env::current_exe().map_err(FreshProcessError::Start)?)
             .args(self.arguments())
             .env(VARIABLE, asked)
@@ -127,7 +141,7 @@ impl FreshProcess {
             .map_err(FreshProcessError::Start)?;
         let status = end_of(child)?;
         read_result(file.path()).map_err(FreshProcessError::Read)?.ok_or_else(|| {
-            let Self { test, number } = self.clone();
+            let Self { test, number, .. } = self.clone();
             FreshProcessError::Silent { test, number, status }
         })
     }
@@ -190,7 +204,7 @@ mod tests {
 
     #[test]
     fn a_test_that_is_ignored_by_default_is_run_too() {
-        let process = FreshProcess { test: "a::b".to_owned(), number: 0 };
+        let process = FreshProcess::new("a::b".to_owned(), 0);
         assert_eq!(process.arguments(), ["--exact", "a::b", "--include-ignored"]);
     }
 }

@@ -310,6 +310,29 @@ fn a_divergence_between_processes_is_detected() {
     assert!(check().check_every(0).report(define).is_ok());
 }
 
+#[test]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the waits give an overlap time to show, and no result needs them"
+)]
+fn no_run_sees_the_set_up_of_the_fresh_process() {
+    use std::time::Duration;
+    use std::{fs, thread};
+
+    let path = concat!(env!("CARGO_TARGET_TMPDIR"), "/rewritten-in-set-up");
+    fs::write(path, "").unwrap();
+    thread::sleep(Duration::from_millis(200));
+    fs::write(path, "whole").unwrap();
+    samestep_sim::Check::new().seeds(32).jobs(2).without_regressions().ignore_environment().run(|test| {
+        thread::sleep(Duration::from_millis(20));
+        let text = fs::read_to_string(path).unwrap();
+        test.client("client", move |_| {
+            let is_whole = text == "whole";
+            async move { if is_whole { Ok(()) } else { Err("the file is empty".into()) } }
+        });
+    });
+}
+
 /// A test that does not reach its check when it is run again passes, and reports that.
 #[test]
 fn a_failed_rerun_in_a_fresh_process_is_reported() {

@@ -167,6 +167,7 @@ impl Campaign<'_> {
             let run = |index: usize| {
                 let number = (first + index) as u64;
                 let is_checked = is_checked(number, count, plan.check_every, has_outlines);
+                let _shared = plan.process.as_ref().filter(|_| number != 0).map(FreshProcess::exclude);
                 timed(scenario, &generation[index], is_checked, plan.process.as_ref().filter(|_| number == 0))
             };
             run_in_order(generation.len(), plan.jobs, run, |index, (outcome, cost)| {
