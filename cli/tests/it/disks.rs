@@ -74,6 +74,24 @@ fn a_server_must_work_again_after_the_repair() {
 }
 
 #[test]
+fn a_server_may_refuse_a_lost_tail_unless_it_has_built_on_it() {
+    let server = |on_error: &str| {
+        let script = format!(
+            r"touch /data/log; sync /data
+            test $(tr -d '\0' </data/log | wc -c) = $(wc -c </data/log) || {{ echo the log has zeros >&2; exit 1; }}
+            test ! -e /data/stopped || exec sleep infinity
+            for step in $(seq 14); do
+                sleep 0.25; printf %900s . >>/data/log; sync /data/log || {on_error}
+            done
+            exec sleep infinity"
+        );
+        with_script(&script, "failed_fsync")
+    };
+    require!(server("{ : >/data/stopped; exit 1; }")).expect("test --runs 8", 0, "PASSED");
+    require!(server(":")).expect("test --runs 8 --fail-fast --shrink 0", 1, "the log has zeros");
+}
+
+#[test]
 fn a_pass_names_a_failure_that_no_server_has_met() {
     let project = require!(with_script("exec sleep infinity", "failed_fsync"));
     project.expect("test --runs 4", 0, "not tried: `failed_fsync`");

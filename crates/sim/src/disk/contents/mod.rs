@@ -25,6 +25,8 @@ pub(super) struct Contents {
     len: u64,
     /// The smallest length since the last sync.
     len_least: u64,
+    /// The length at the last writeback, or after a later truncation. A journal can make a greater one durable.
+    written_len: u64,
     /// The steps by which the length grew at once since the last sync, in order. The file never had a length within
     /// one.
     jumps: Vec<Range<u64>>,
@@ -100,6 +102,7 @@ impl Contents {
             durable_len: 0,
             len: 0,
             len_least: 0,
+            written_len: 0,
             jumps: Vec::new(),
             cut_from: u64::MAX,
             cached: BTreeMap::new(),
@@ -138,6 +141,7 @@ impl Contents {
             durable_len: len,
             len,
             len_least: len,
+            written_len: len,
             allocated,
             data_pages,
             ..Self::new(sector_bytes)
@@ -199,6 +203,7 @@ impl Contents {
         self.jump_to(len);
         self.len = len;
         self.len_least = self.len_least.min(len);
+        self.written_len = self.written_len.min(len);
     }
 
     /// Allocates space on the device for all bytes before `len`.
@@ -210,6 +215,7 @@ impl Contents {
     /// them on the medium with [`Self::persist`]. Makes the length durable.
     pub(super) fn flush(&mut self, write: u64, flushed: &mut Vec<Flushed>) {
         self.make_length_durable();
+        self.written_len = self.len;
         self.cached.retain(|_, cached| {
             let is_flushed = cached.first_write <= write && cached.effect != WriteEffect::Lost;
             if is_flushed {
@@ -238,6 +244,11 @@ impl Contents {
             self.cached.values().filter(|it| it.first_write <= write && it.effect != WriteEffect::Lost);
         let pages: BTreeSet<u64> = dirty.map(|cached| self.page_of(cached.sector)).collect();
         u32::try_from(pages.len()).unwrap_or(u32::MAX)
+    }
+
+    /// The bytes that were appended since the last writeback.
+    pub(super) fn unsynced_tail(&self) -> Option<Range<u64>> {
+        (self.len > self.written_len).then_some(self.written_len..self.len)
     }
 
     /// Prepares write number `write`. Linux writes back whole pages, so that saves the lost sectors beside it.
@@ -407,6 +418,7 @@ impl Contents {
         self.data_pages.remove(&(len.next_multiple_of(self.page_bytes())..u64::MAX));
         (self.len, self.durable_len, self.len_least, self.allocated) =
             (len, len, len, self.allocated.min(len));
+        self.written_len = len;
     }
 
     /// The bytes of `sector` on the medium. Truncated bytes are zeros.

@@ -83,6 +83,7 @@ impl Contents {
             }
         });
         self.jumps.clear();
+        self.written_len = len;
         let mut records = Vec::new();
         if len > self.durable_len {
             records.push(Undo::Length(std::mem::replace(&mut self.durable_len, len)));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::disk::choice_site::ChoiceSite;
-use crate::disk::journal::Journal;
+use crate::disk::fault_budget::CorruptionMap;
 use crate::disk::tree::{InodeId, Tree};
 use crate::disk::{Disk, Disks, FileId};
 use crate::kernel::changes::FileClass;
@@ -23,7 +23,12 @@ pub(in crate::disk) enum Failure {
         is_certain: bool,
         passed: BTreeSet<InodeId>,
     },
-    SyncFailed,
+    /// `tail` is that of an append.
+    SyncFailed {
+        tail: Option<Tail>,
+    },
+    /// The server has been restarted after a failed sync, and its file still ends with the lost bytes.
+    LostTail(Tail),
     Full {
         until: SimTime,
     },
@@ -37,10 +42,28 @@ pub(in crate::disk) enum Failure {
     Lost(Box<Tree>),
 }
 
+/// The end of a file, which a failed sync has lost. Linux keeps the length, so those bytes become zeros.
+#[derive(Debug)]
+pub(in crate::disk) struct Tail {
+    inode: InodeId,
+    range: Range<u64>,
+}
+
+impl Tail {
+    fn is_in(&self, tree: &Tree) -> bool {
+        tree.has_file(self.inode) && tree.file(self.inode).contents.len() == self.range.end
+    }
+}
+
 impl Disks {
     /// Whether a failure of the node's disk has begun, and is not repaired.
     pub(crate) fn has_failed(&self, node: NodeId) -> bool {
-        !matches!(self.nodes[node.0 as usize].failure, Failure::None | Failure::SyncPending { .. })
+        let disk = &self.nodes[node.0 as usize];
+        match &disk.failure {
+            Failure::None | Failure::SyncPending { .. } => false,
+            Failure::LostTail(tail) => tail.is_in(&disk.tree),
+            _ => true,
+        }
     }
 
     /// Gives each file a new chance that its next sync fails.
@@ -105,22 +128,35 @@ impl Disks {
         }
     }
 
-    /// Undoes the failure, as far as an operator could. The node must be down. A disk stays full for its time.
-    pub(crate) fn repair(&mut self, node: NodeId, now: SimTime) {
+    /// Undoes the failure, as far as an operator could, and returns the words for that. The node must be down.
+    ///
+    /// A disk stays full for its time. A lost tail stays until the second repair, because many servers start with it.
+    pub(crate) fn repair<E>(&mut self, kernel: &mut Kernel<E>, node: NodeId) -> Option<String> {
         let disk = &mut self.nodes[node.0 as usize];
         assert!(!disk.is_up, "no file may be open during a repair");
         match std::mem::take(&mut disk.failure) {
-            Failure::Full { until } if now < until => disk.failure = Failure::Full { until },
+            Failure::Full { until } if kernel.now < until => disk.failure = Failure::Full { until },
+            Failure::SyncFailed { tail: Some(tail) } => disk.failure = Failure::LostTail(tail),
+            Failure::LostTail(tail) if tail.is_in(&disk.tree) => {
+                disk.cut(kernel, &mut self.corruption, &tail);
+                return Some(format!(
+                    "the lost end of {} is cut off",
+                    disk.tree.path_of(tail.inode).display()
+                ));
+            }
             Failure::Flipped { inode, offset, original: Some(change) } if disk.tree.has_file(inode) => {
                 disk.tree.file_mut(inode).contents.replace_byte(offset, change);
+                return Some("its flipped bit is restored".to_owned());
             }
             Failure::Lost(tree) => {
                 disk.tree = *tree;
-                disk.journal = disk.journal.take().map(|_| Journal::default());
+                disk.reset_journal();
                 disk.free_bytes_min = 0;
+                return Some("it gets its old disk back".to_owned());
             }
             _ => {}
         }
+        None
     }
 }
 
@@ -143,7 +179,8 @@ impl Disk {
         if !kernel.choices.happens(ChoiceFamily::Disk, ChoiceSite::SyncFailure.of(self.node), chance) {
             return false;
         }
-        self.failure = Failure::SyncFailed;
+        let tail = self.tree.file(inode).contents.unsynced_tail().map(|range| Tail { inode, range });
+        self.failure = Failure::SyncFailed { tail };
         self.has_lost_pages = true;
         let others = (0..).zip(&mut self.handles).filter(|(number, _)| *number != file.handle);
         for handle in others.filter_map(|(_, handle)| handle.as_mut()) {
@@ -158,9 +195,28 @@ impl Disk {
         if self.has_lost_pages {
             self.tree.file_mut(written).contents.dirty_lost_pages(range, write);
         }
-        if let Failure::Flipped { inode, offset, original } = &mut self.failure {
-            original.take_if(|_| *inode == written && range.contains(offset));
+        match &mut self.failure {
+            Failure::Flipped { inode, offset, original } => {
+                original.take_if(|_| *inode == written && range.contains(offset));
+            }
+            Failure::SyncFailed { tail } => drop(tail.take_if(|tail| tail.inode == written)),
+            Failure::LostTail(tail) if tail.inode == written => self.failure = Failure::None,
+            _ => {}
         }
+    }
+
+    /// Truncates the file and syncs it. A power cut instead of the failed sync could have left the same file.
+    fn cut<E>(&mut self, kernel: &mut Kernel<E>, corruption: &mut CorruptionMap, tail: &Tail) {
+        self.catch_up(kernel, corruption);
+        let file = self.tree.file_mut(tail.inode);
+        let before = file.contents.before_resize(tail.range.start);
+        file.write_count += 1;
+        file.contents.set_len(tail.range.start, file.write_count, &mut self.pool);
+        if self.journal.is_some() {
+            file.contents.end_resize(&before);
+        }
+        self.write_back(kernel, corruption, tail.inode, u64::MAX, kernel.now);
+        self.commit_metadata();
     }
 
     pub(in crate::disk) fn is_filled(&self, now: SimTime) -> bool {

@@ -190,14 +190,11 @@ impl Operator {
 
     fn repair(&self, plan: Plan) -> Option<()> {
         let name = &self.cluster.peer(plan.member).name;
-        let text = match plan.failure {
-            DiskFailure::FlippedBit => Some(format!("{name} does not work, so its flipped bit is restored")),
-            DiskFailure::Lost => Some(format!("{name} does not work, so it gets its old disk back")),
-            DiskFailure::FailedSync | DiskFailure::Full => None,
-        };
         enter(self.cluster.world()?.shared.id, |core| {
-            core.disks.repair(plan.node, core.kernel.now);
-            text.map(|text| core.kernel.incident(Some(plan.node), || Happened::Operated(text)))
+            if let Some(repair) = core.disks.repair(&mut core.kernel, plan.node) {
+                let text = format!("{name} does not work, so {repair}");
+                core.kernel.incident(Some(plan.node), || Happened::Operated(text));
+            }
         });
         Some(())
     }
