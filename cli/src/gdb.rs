@@ -19,7 +19,7 @@ use crate::terminal::{note, printable, word};
 
 /// Returns only an error. gdb gets `arguments` after the commands that connect it.
 pub(crate) fn start(project: Project, service: &str, arguments: &[String]) -> Result<u8> {
-    let (name, image) = project.container(service)?;
+    let (name, images) = project.container(service)?;
     let own = env::args_os().skip(1).take_while(|argument| argument != "--");
     let words: Vec<String> =
         [env::current_exe()?.into()].into_iter().chain(own).map(|it| word(Path::new(&it))).collect();
@@ -28,11 +28,10 @@ pub(crate) fn start(project: Project, service: &str, arguments: &[String]) -> Re
     for setting in SETTINGS {
         gdb.args(["-ex", setting]);
     }
-    if let Some(image) = image {
-        gdb.args([
-            "-ex",
-            &format!("set debug-file-directory {}/usr/lib/debug:/usr/lib/debug", image.display()),
-        ]);
+    if !images.is_empty() {
+        let own: Vec<String> =
+            images.iter().map(|image| format!("{}/usr/lib/debug", image.display())).collect();
+        gdb.args(["-ex", &format!("set debug-file-directory {}:/usr/lib/debug", own.join(":"))]);
     }
     let connect = format!("target remote | exec {} --serve-gdb", words.join(" "));
     gdb.args(["-ex", &connect, "-ex", "sharedlibrary", "-ex", "frame"]).args(arguments);

@@ -12,9 +12,10 @@ mod plan;
 // Runs the containers, once per seed.
 mod run;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt;
+use std::iter::once;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -116,10 +117,13 @@ impl Project {
         Replay::new(&self.variants, line)
     }
 
-    /// The name of a replica or of a service's first one, and the directory of its unpacked image.
-    pub fn container(&self, service: &str) -> Result<(&str, Option<&Path>), Box<dyn Error>> {
-        let container = &self.plan().containers[run::inspect::find(self.plan(), service)?];
-        Ok((&container.name, container.root.image.as_ref().map(|image| &*image.root)))
+    /// The name of a replica or of a service's first one, and the directories of all unpacked images that it can have.
+    pub fn container(&self, service: &str) -> Result<(&str, BTreeSet<&Path>), Box<dyn Error>> {
+        let index = run::inspect::find(self.plan(), service)?;
+        let firsts = self.variants.plans().map(|plan| &plan.containers[index]);
+        let versions = firsts.flat_map(|first| once(first).chain(&first.upgrades));
+        let images = versions.filter_map(|version| Some(&*version.root.image.as_ref()?.root));
+        Ok((&self.plan().containers[index].name, images.collect()))
     }
 }
 

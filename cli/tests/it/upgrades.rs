@@ -38,7 +38,12 @@ fn a_bug_of_mixed_versions_shrinks_to_one_upgrade() {
     let report = project.expect("test --fail-fast", 1, "my peers lack a field");
     assert_eq!(report.matches("is upgraded to /server 2").count(), 1, "{report}");
     assert!(!report.contains("power") && !report.contains("partition"), "{report}");
-    project.expect("replay sim-failures/1 --export out", 0, "runs /server 2");
+    project.expect("replay sim-failures/1 --export out", 0, "");
+    let overrides =
+        ["override", "db-2", "db-3"].map(|name| project.read(&format!("out/compose.{name}.yaml")));
+    let count =
+        |version| overrides.concat().matches(&format!(r#"command: ["/server", "{version}"]"#)).count();
+    assert_eq!([1, 2].map(count), [2, 1], "{overrides:?}");
 }
 
 #[test]

@@ -65,7 +65,11 @@ impl Variants {
     }
 
     pub(crate) fn default_plan(&self) -> &Arc<Plan> {
-        self.plans.values().next().expect("each file must have a plan")
+        self.plans().next().expect("each file must have a plan")
+    }
+
+    pub(crate) fn plans(&self) -> impl Iterator<Item = &Arc<Plan>> {
+        self.plans.values()
     }
 
     /// `choice` has the index of each variable's value.

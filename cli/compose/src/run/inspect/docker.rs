@@ -5,12 +5,15 @@ use std::path::{Path, PathBuf};
 
 use samestep_guest::service::Bind;
 
+use crate::file::Version;
 use crate::plan::ContainerPlan;
 
 pub(super) struct Replica<'a> {
     pub(super) container: &'a ContainerPlan,
     /// The name of its directory in the export.
     pub(super) name: String,
+    /// Number of its upgrades so far.
+    pub(super) version: usize,
     /// The ids of its user and its group.
     pub(super) owner: (u32, u32),
     pub(super) bindings: Vec<Binding>,
@@ -55,10 +58,18 @@ pub(super) fn installed(container: &ContainerPlan) -> impl Iterator<Item = (&Pat
 }
 
 fn service(replica: &Replica<'_>, base: &Path) -> String {
-    let Replica { container, owner: (user, group), bindings, .. } = replica;
+    let Replica { container, version, owner: (user, group), bindings, .. } = replica;
     let mut settings = String::new();
     if container.service.replicas > 1 {
         settings += "    scale: 1\n    deploy: {replicas: 1}\n";
+    }
+    match container.service.versions.get(*version) {
+        Some(Version::Image(name)) => _ = writeln!(settings, "    image: {}", quoted(name)),
+        Some(Version::Command(words)) => {
+            let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
+            let _ = writeln!(settings, "    command: [{}]", words.join(", "));
+        }
+        None => {}
     }
     if container.root.image.is_none() {
         let path = quoted(container.environment.get("PATH").map_or("", String::as_str));

@@ -56,7 +56,6 @@ pub(super) fn write(
     let mut exported = Exported::default();
     let mut trees = Vec::new();
     let mut replicas = Vec::new();
-    // The directory may be in a bind, so all is listed before anything is written.
     let needs =
         |change: &String| format!("the override lacks a setting, so pass it to Docker Compose: {change}");
     exported.warnings.extend(plan.changes.iter().map(needs));
@@ -66,13 +65,8 @@ pub(super) fn write(
         container
     };
     let containers: Vec<ContainerPlan> = plan.containers.iter().zip(upgrades).map(current).collect();
-    for ((container, Upgraded { version, .. }), disk) in containers.iter().zip(upgrades).zip(disks) {
-        if *version > 0 {
-            let (name, version) = (&container.name, &container.service.versions[*version]);
-            exported
-                .warnings
-                .push(format!("the override lacks an upgrade: {name} runs {version} at that time"));
-        }
+    // The directory may be in a bind, so all is listed before anything is written.
+    for ((container, &Upgraded { version, .. }), disk) in containers.iter().zip(upgrades).zip(disks) {
         let view = View::new(container, disk.entries)?;
         let Selection { entries, tops, unmountable, .. } = Selection::of(container, &view)?;
         let own = tops.into_iter().map(|top| Binding {
@@ -90,7 +84,7 @@ pub(super) fn write(
             let others = if unmountable.len() > 1 { ", and others like it" } else { "" };
             format!("the override cannot give {} its change of /{}{others}", container.name, path.display())
         }));
-        replicas.push(Replica { container, name: disk.name.clone(), owner: view.owner(), bindings });
+        replicas.push(Replica { container, name: disk.name.clone(), version, owner: view.owner(), bindings });
         trees.push((disk.name, entries.into_values().collect()));
     }
     trees.extend((1..).zip(volumes).map(|(number, disk)| (shared_name(number), disk.entries)));
