@@ -9,6 +9,8 @@ pub(crate) struct Coverage {
     pub(crate) reached: BTreeMap<u64, u64>,
     /// The number of decisions at the end of the faults, if they have ended. Later decisions inject no fault.
     pub(crate) healed_at: Option<u64>,
+    /// Whether an aimed chain has found the leader of a replicated log.
+    pub(crate) has_leader: bool,
 }
 
 impl Coverage {

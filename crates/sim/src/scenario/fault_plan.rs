@@ -333,7 +333,7 @@ impl Chaos {
     }
 
     /// Decides whether the run has a sequence of faults. Only the search asks for crashes after stalls, because it
-    /// chooses their sites.
+    /// chooses their sites. It can also ask for an aimed chain.
     fn sequence(
         &self,
         choices: &mut Choices,
@@ -342,7 +342,7 @@ impl Chaos {
         parts: Parts,
     ) -> Option<Sequence> {
         let outages = self.outages().filter(|_| version >= Version::V5 && !dense.is_early)?;
-        let wanted = choices.given(STALL_CRASHES.family, STALL_CRASHES.place);
+        let wanted = choices.given(SEQUENCE.family, SEQUENCE.place);
         if let Some(crashes) =
             StallCrashes::of(wanted).filter(|_| outages.families.contains(&FaultFamily::Crash))
         {
@@ -356,10 +356,12 @@ impl Chaos {
         }
         let span_max =
             if keeps_majority { Attrition::default().pause_duration.end } else { self.duration / 2 };
-        let chain = Chain { outages, span_max, keeps_majority };
+        let chain = Chain { outages, span_max, keeps_majority, must_aim: wanted == AIMED_CHAIN };
         let is_possible = parts.cluster_size >= chain.size_min() && self.duration >= RECOVERY_MIN;
         let chance = Chance::one_in(1, if keeps_majority { 6 } else { 3 });
-        (is_possible && choices.happens(ChoiceFamily::Setup, CHAIN, chance)).then_some(Sequence::Chain(chain))
+        let has_chain =
+            is_possible && (chain.must_aim || choices.happens(ChoiceFamily::Setup, CHAIN, chance));
+        has_chain.then_some(Sequence::Chain(chain))
     }
 
     /// Drops the other drawn faults that stop or delay a program.
@@ -525,9 +527,9 @@ impl Faults {
 const EARLY: u32 = 2_004;
 const STAYS_SLOW: u32 = 2_005;
 const CHAIN: u32 = 2_009;
-/// The entry with which a search asks for [`StallCrashes`].
-pub(crate) const STALL_CRASHES: ChoiceKey =
-    ChoiceKey { family: ChoiceFamily::Setup, place: 2_010, number: 0 };
+/// The entry with which a search asks for [`StallCrashes`], or for an [`AIMED_CHAIN`].
+pub(crate) const SEQUENCE: ChoiceKey = ChoiceKey { family: ChoiceFamily::Setup, place: 2_010, number: 0 };
+pub(crate) const AIMED_CHAIN: u64 = 3;
 
 #[cfg(test)]
 mod tests {

@@ -17,7 +17,7 @@ use crate::random::choice::{Tape, branch_key, code_key};
 use crate::random::stream::Stream;
 use crate::run::RunReport;
 use crate::run::request::{Outcome, Request, Scenario};
-use crate::scenario::fault_plan::STALL_CRASHES;
+use crate::scenario::fault_plan::SEQUENCE;
 use crate::world::nodes::code_sites::StallCrashes;
 
 pub(super) struct SiteCorpus {
@@ -167,9 +167,10 @@ impl SiteCorpus {
         Some(tape)
     }
 
-    /// A tape with stalls that can end in a crash. `None` if no such crash could leave a bad state.
-    pub(super) fn choose_with_crashes(&mut self) -> Option<Tape> {
-        if !self.has_syncs || self.is_noticed {
+    /// For `one_in` so many calls, a tape with stalls that can end in a crash. Always `None` if no such crash could leave a
+    /// bad state.
+    pub(super) fn choose_with_crashes(&mut self, one_in: usize) -> Option<Tape> {
+        if !self.has_syncs || self.is_noticed || index(&mut self.random, one_in) > 0 {
             return None;
         }
         let mut pools: [fn(&Site) -> bool; 3] = [|site| site.is_atomic, |site| site.races > 0, |_| true];
@@ -187,7 +188,7 @@ impl SiteCorpus {
         let is_always = is_small || index(&mut self.random, 5) == 0;
         let crashes = if is_always { StallCrashes::Always } else { StallCrashes::AfterRaces };
         let sites = self.lowest(CRASH_SITES, rank).map(entry);
-        Some(sites.chain([(STALL_CRASHES, crashes as u64), (branch_key(0), 0)]).collect())
+        Some(sites.chain([(SEQUENCE, crashes as u64), (branch_key(0), 0)]).collect())
     }
 
     fn focus(&mut self) -> Tape {

@@ -21,7 +21,7 @@ use crate::campaign::run_twice::{compare_with_repetitions, run_twice};
 use crate::campaign::search::branches::Corpus;
 use crate::campaign::search::code_sites::SiteCorpus;
 use crate::campaign::search::explain::Causes;
-use crate::campaign::search::outlines::{Lengths, Outlines};
+use crate::campaign::search::outlines::{LONG_SEARCH_MIN, Lengths, Outlines};
 use crate::campaign::stopwatch::WallTimer;
 use crate::campaign::{CampaignPlan, CampaignReport, FailedRun, IterationControl, SeedReport};
 use crate::failure::Failure;
@@ -30,10 +30,13 @@ use crate::failure::known::Known;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
+use crate::random::choice::{Tape, branch_key};
 use crate::random::stream::Stream;
+use crate::run::outline::Outline;
 use crate::run::request::{Outcome, Request, Scenario, Source};
 use crate::scenario::cluster::with_causes;
 use crate::scenario::crash_point::{CrashPoint, KINDS};
+use crate::scenario::fault_plan::{AIMED_CHAIN, SEQUENCE};
 use crate::scenario::supervisor::evidence::Evidence;
 
 /// Runs the campaign.
@@ -214,10 +217,19 @@ impl Campaign<'_> {
         let has_branches = !branches.is_empty();
         // A longer search can wait for its first results, because a failure would make full runs a waste.
         let may_pass = (made > 0 || count <= size) && self.report.causes.is_empty();
+        // Few aimed chains meet all their moments, so a long search adds more of them.
+        let wants_chains =
+            corpus.has_leader && self.may_branch() && made >= LONG_SEARCH_MIN.max(self.plan.seeds.len());
         let mut counts = BTreeMap::new();
         let mut generation = Vec::new();
         for number in made..made + size.min(count) {
             let outline = self.outlines.as_mut().map(|outlines| outlines.next(may_pass)).unwrap_or_default();
+            if wants_chains && number % 4 == 3 {
+                let tape = Tape::from([(SEQUENCE, AIMED_CHAIN), (branch_key(0), 0)]);
+                let tape = Outline { length: None, ..outline }.join(Some(tape));
+                generation.push(Replay { seed: self.seed(number), config: None, tape });
+                continue;
+            }
             let is_second =
                 *counts.entry(outline.length).and_modify(|count| *count += 1).or_insert(0) % 2 == 1;
             let branch =
@@ -253,11 +265,18 @@ impl Campaign<'_> {
             // Stalls leave a run of the shortest length almost no time for other work.
             let is_shortest = self.outlines.as_ref().is_some_and(|outlines| outlines.is_shortest(outline));
             let has_stalls = if is_shortest { index % 4 == 1 } else { index % 8 != 6 };
-            if tape.is_none() && made + index >= self.plan.seeds.len() {
-                let has_crashes = index % if outline.length.is_some() { 4 } else { 8 } == 3;
-                let with_crashes = has_crashes.then(|| sites.choose_with_crashes()).flatten();
-                replay.tape = outline.join(with_crashes.or_else(|| has_stalls.then(|| sites.choose())?));
+            if tape.is_some() || made + index < self.plan.seeds.len() {
+                continue;
             }
+            // Crashes after stalls need many stalls, but no long timeout. So they take the longest of the short runs.
+            let length = self.outlines.as_ref().and_then(Outlines::longest_short);
+            let is_deep = self.report.causes.is_empty() || made >= LONG_SEARCH_MIN;
+            let one_in = if length.is_some() && is_deep { 2 } else { 8 };
+            let may_crash = length.is_some() == outline.length.is_some();
+            replay.tape = match may_crash.then(|| sites.choose_with_crashes(one_in)).flatten() {
+                Some(tape) => Outline { length, ..outline }.join(Some(tape)),
+                None => outline.join(has_stalls.then(|| sites.choose()).flatten()),
+            };
         }
     }
 

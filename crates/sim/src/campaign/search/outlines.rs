@@ -31,7 +31,6 @@ pub(super) struct Outlines {
     lengths: Vec<Duration>,
     /// Number of outlines so far.
     count: usize,
-    full_count: usize,
     /// The seed of the current shared start. Later ones are higher.
     start: u64,
     /// The value of `count` at which the next shared start begins.
@@ -93,20 +92,14 @@ impl Outlines {
         // A short value keeps the replay line short.
         let start = Stream::from_seed(master_seed).fork("starts").nth(0) >> 36;
         let runs_per_start_max = if has_settings { RUNS_PER_SETTINGS } else { RUNS_PER_START_MAX };
-        Self {
-            lengths: lengths.short.clone(),
-            count: 0,
-            full_count: 0,
-            start,
-            next_start: 0,
-            runs_per_start_max,
-        }
+        Self { lengths: lengths.short.clone(), count: 0, start, next_start: 0, runs_per_start_max }
     }
 
-    /// The outline of the next run with a new seed. If the search `may_pass`, it gets enough full runs for that verdict.
+    /// The outline of the next run with a new seed. A search that `may_pass` needs more full runs for that verdict. So does a
+    /// long one, because the bugs that it has not found yet need time.
     pub(super) fn next(&mut self, may_pass: bool) -> Outline {
         let position = self.count % CYCLE;
-        let needs_full = may_pass && self.full_count < FULL_RUNS_OF_PASS;
+        let needs_full = may_pass || self.count >= LONG_SEARCH_MIN;
         let length = match position % 4 {
             0 if position == 0 || needs_full => None,
             2 if position < 12 || needs_full => self.lengths.last(),
@@ -119,12 +112,15 @@ impl Outlines {
             self.next_start = self.count + self.count.max(CYCLE).min(self.runs_per_start_max);
         }
         self.count += 1;
-        self.full_count += usize::from(length.is_none());
         Outline { start: (!has_own_start).then_some(self.start), length }
     }
 
     pub(super) fn is_shortest(&self, outline: Outline) -> bool {
         outline.length.is_some_and(|length| self.lengths.first() == Some(&length))
+    }
+
+    pub(super) fn longest_short(&self) -> Option<Duration> {
+        self.lengths.last().copied()
     }
 
     /// Gives up the current shared start, because it has failed.
@@ -163,7 +159,8 @@ const CYCLE: usize = 16;
 pub(crate) const OWN_STARTS_FIRST: usize = 4;
 const RUNS_PER_START_MAX: usize = 256;
 const RUNS_PER_SETTINGS: usize = 6;
-const FULL_RUNS_OF_PASS: usize = 16;
+/// After this many runs, a search has found the bugs that are easy to reach.
+pub(super) const LONG_SEARCH_MIN: usize = 64;
 
 #[cfg(test)]
 mod tests {
@@ -182,10 +179,10 @@ mod tests {
     }
 
     #[test]
-    fn a_search_that_may_pass_gets_more_full_runs() {
+    fn a_search_that_is_long_or_may_pass_gets_more_full_runs() {
         let lengths = Lengths { short: candidates(Duration::from_secs(30)), work: None };
         for (may_pass, runs, expected) in
-            [(false, 64, [48, 12, 4]), (true, 64, [33, 15, 16]), (true, 128, [81, 27, 20])]
+            [(false, 64, [48, 12, 4]), (true, 64, [33, 15, 16]), (false, 128, [80, 28, 20])]
         {
             let mut outlines = Outlines::new(0, &lengths, false);
             let all: Vec<Outline> = (0..runs).map(|_| outlines.next(may_pass)).collect();

@@ -55,11 +55,11 @@ impl Driver {
         span_max: Duration,
     ) -> Option<Targets> {
         let (began_at, is_catch_up) = (self.now()?, moment == Moment::CatchUp);
-        let writes = WRITES[self.decider(Site::Schedule).seeded_index(WRITES.len())?];
+        let writes = if is_catch_up { WRITES[self.decider(Site::Burst).index(WRITES.len())?] } else { 0 };
         self.with_state(|core| {
             let changes = &mut core.kernel.triggers.changes;
             changes.watched = present.iter().map(|index| self.cluster.node(*index)).collect();
-            changes.aim = Some(Aim::new(moment != Moment::FirstEntry, if is_catch_up { writes } else { 0 }));
+            changes.aim = Some(Aim::new(moment != Moment::FirstEntry, writes));
         })?;
         let mut fired = self.next_event(Arming::Reported, began_at.saturating_add(span)).await;
         let silence = self.with_state(|core| {

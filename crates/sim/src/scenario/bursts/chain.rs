@@ -25,6 +25,8 @@ pub(crate) struct Chain {
     pub(in crate::scenario) span_max: Duration,
     /// Whether only a minority may be down or paused at a time.
     pub(in crate::scenario) keeps_majority: bool,
+    /// Whether the search has asked for an aimed chain. Otherwise, the seed decides that.
+    pub(in crate::scenario) must_aim: bool,
 }
 
 /// The settings that a run draws once. A chain of similar steps is more likely to complete a pattern.
@@ -78,6 +80,7 @@ impl Driver {
             let mut targets = Targets::default();
             if style.is_aimed {
                 targets = self.wait_for_moment(moment, &present, span, chain.span_max).await?;
+                self.with_state(|core| core.kernel.coverage.has_leader |= targets.next.is_some())?;
                 moment = moment.next(&schedule)?;
             } else {
                 self.sleep_until(self.now()?.saturating_add(span)).await?;
@@ -110,7 +113,7 @@ impl Driver {
         let servers = clusters.get(schedule.seeded_index(clusters.len())?)?.clone();
         let width = 1 + schedule.seeded_index((servers.len() - 1) / 2)?;
 
-        let is_aimed = schedule.seeded_index(3)? > 0 && servers.len() > 2;
+        let is_aimed = (schedule.seeded_index(3)? > 0 || chain.must_aim) && servers.len() > 2;
         let mut ways = WAYS.to_vec();
         ways.retain(|family| chain.outages.families.contains(family));
         // Only a partition lets an old leader collect entries that it cannot commit.
