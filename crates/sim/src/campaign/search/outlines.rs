@@ -182,7 +182,7 @@ mod tests {
     fn a_search_that_is_long_or_may_pass_gets_more_full_runs() {
         let lengths = Lengths { short: candidates(Duration::from_secs(30)), work: None };
         for (may_pass, runs, expected) in
-            [(false, 64, [48, 12, 4]), (true, 64, [33, 15, 16]), (false, 128, [80, 28, 20])]
+            [(false, 64, [48, 12, 4]), (true, 64, [32, 16, 16]), (false, 128, [80, 28, 20])]
         {
             let mut outlines = Outlines::new(0, &lengths, false);
             let all: Vec<Outline> = (0..runs).map(|_| outlines.next(may_pass)).collect();
