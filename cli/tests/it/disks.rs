@@ -80,7 +80,7 @@ fn a_server_may_refuse_a_lost_tail_unless_it_has_built_on_it() {
             r"touch /data/log; sync /data
             test $(tr -d '\0' </data/log | wc -c) = $(wc -c </data/log) || {{ echo the log has zeros >&2; exit 1; }}
             test ! -e /data/stopped || exec sleep infinity
-            for step in $(seq 14); do
+            for step in $(seq 21); do
                 sleep 0.25; printf %900s . >>/data/log; sync /data/log || {on_error}
             done
             exec sleep infinity"
