@@ -32,6 +32,7 @@ services:
       ETCD_INITIAL_ADVERTISE_PEER_URLS: http://etcd3:2380
   client:
     command: /usr/bin/python3 -B /app/etcd.py etcd1 etcd2 etcd3
+    environment: [EACH_HOST=1]
     volumes: [./clients:/app:ro]
 
 x-samestep:

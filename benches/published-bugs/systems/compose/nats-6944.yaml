@@ -18,6 +18,7 @@ services:
     environment: [CREATES=1]
   client:
     <<: *client
+    environment: [EACH_HOST=1]
     depends_on: {create: {condition: service_completed_successfully}}
 
 x-samestep:

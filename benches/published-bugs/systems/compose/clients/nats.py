@@ -3,6 +3,7 @@
 import json
 import os
 import socket
+import sys
 
 import workload
 
@@ -16,7 +17,8 @@ class Nats:
         self.socket.sendall(f"CONNECT {options}\r\nSUB {self.inbox} 1\r\n".encode())
 
     def create(self):
-        return self.request("$JS.API.STREAM.CREATE.set", {"name": "set", "subjects": ["set.*"], "num_replicas": 3})
+        stream = {"name": "set", "subjects": ["set.*"], "num_replicas": 3, "allow_direct": True}
+        return self.request("$JS.API.STREAM.CREATE.set", stream)
 
     def add(self, number):
         return self.request(f"set.{number}", number)
@@ -28,19 +30,31 @@ class Nats:
             raise workload.Refusal("the stream has no leader")
         return {int(subject.removeprefix("set.")) for subject in info["state"].get("subjects", {})}
 
+    def lacks(self, receipts):
+        """Any replica answers a direct read. One that lags has no message, but never a wrong one."""
+        stored = {it: self.call("$JS.API.DIRECT.GET.set", {"seq": receipts[it]["seq"]}) for it in receipts}
+        if wrong := [number for number, body in stored.items() if body not in (b"", b"%d" % number)]:
+            sys.exit(f"{len(wrong)} confirmed writes are lost")
+        return [number for number, body in stored.items() if not body]
+
     def request(self, subject, value):
-        """An error ends the connection, so no reply can belong to an earlier request."""
+        reply = json.loads(self.call(subject, value))
+        if "error" in reply:
+            raise workload.Refusal(reply["error"])
+        return reply
+
+    def call(self, subject, value):
+        """Returns the body of the reply. An error ends the connection, so no reply can belong to an earlier request."""
         body = json.dumps(value)
         self.socket.sendall(f"PUB {subject} {self.inbox} {len(body)}\r\n{body}\r\n".encode())
         while words := self.reader.readline().split():
             if words[0] == b"PING":
                 self.socket.sendall(b"PONG\r\n")
             elif words[0] in (b"MSG", b"HMSG"):
-                # A status, such as 503 for no responders, is a header and no JSON.
-                reply = json.loads(self.reader.read(int(words[-1]) + 2))
-                if "error" in reply:
-                    raise workload.Refusal(reply["error"])
-                return reply
+                message = self.reader.read(int(words[-1]) + 2)[:-2]
+                if message.startswith(b"NATS/1.0 503") or len(message) < int(words[-1]):
+                    raise workload.Refusal("no server has answered")
+                return message[int(words[-2]) if words[0] == b"HMSG" else 0 :]
         raise workload.Refusal("the connection is closed")
 
 

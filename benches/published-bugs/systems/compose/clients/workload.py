@@ -1,11 +1,15 @@
 """Adds ten numbers a second to a set while faults act. Then checks that it has each confirmed one.
 
 The workload knows nothing of the bugs. An adapter is a class with `add` and `read`, whose constructor connects to a host.
+With the variable EACH_HOST, each host has a writer of its own, and must have all numbers in the end. For that, an adapter
+can define `lacks` instead of `read`.
 """
 
 import itertools
 import os
+import random
 import sys
+import threading
 import time
 
 TIMEOUT_SECONDS = 1
@@ -18,9 +22,9 @@ class Refusal(Exception):
 class Session:
     """Connects to the next host after each error."""
 
-    def __init__(self, adapter):
+    def __init__(self, adapter, hosts=None):
         self.adapter = adapter
-        self.hosts = itertools.cycle(sys.argv[1:])
+        self.hosts = itertools.cycle(hosts or sys.argv[1:])
         self.connection = None
 
     def attempt(self, call):
@@ -43,6 +47,8 @@ class Session:
 
 def run(adapter, settles=False):
     """A system that `settles` gets more time before the last read."""
+    if "EACH_HOST" in os.environ:
+        return run_on_each_host(adapter)
     session = Session(adapter)
     seconds = int(os.environ["SAMESTEP_FAULT_SECONDS"])
     end = time.monotonic() + seconds
@@ -56,3 +62,33 @@ def run(adapter, settles=False):
         session.connection = None
     if lost := confirmed - session.insist(lambda connection: connection.read(), max(seconds, 30)):
         sys.exit(f"{len(lost)} confirmed writes are lost")
+
+
+def run_on_each_host(adapter):
+    end = time.monotonic() + int(os.environ["SAMESTEP_FAULT_SECONDS"])
+    sessions = [Session(adapter, [host]) for host in sys.argv[1:]]
+    numbers, receipts = itertools.count(), {}
+
+    def write(session):
+        while time.monotonic() < end:
+            number = next(numbers)
+            if receipt := session.attempt(lambda connection: connection.add(number)):
+                receipts[number] = receipt
+            time.sleep(random.uniform(0, 0.2))
+
+    def find_lost(connection):
+        return connection.lacks(receipts) if hasattr(connection, "lacks") else receipts.keys() - connection.read()
+
+    writers = [threading.Thread(target=write, args=[session]) for session in sessions]
+    for writer in writers:
+        writer.start()
+    for writer in writers:
+        writer.join()
+    for session in sessions:
+        # A replica may lag.
+        for wait in (0, 5, 30):
+            time.sleep(wait)
+            if not (lost := session.insist(find_lost, 90)):
+                break
+        else:
+            sys.exit(f"{len(lost)} confirmed writes are lost")
