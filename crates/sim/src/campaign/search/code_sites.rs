@@ -167,8 +167,8 @@ impl SiteCorpus {
         Some(tape)
     }
 
-    /// For `one_in` so many calls, a tape with stalls that can end in a crash. Always `None` if no such crash could leave a
-    /// bad state.
+    /// With a chance of 1 in `one_in`, a tape with stalls that can end in a crash. Always `None` if no such crash could
+    /// leave a bad state.
     pub(super) fn choose_with_crashes(&mut self, one_in: usize) -> Option<Tape> {
         if !self.has_syncs || self.is_noticed || index(&mut self.random, one_in) > 0 {
             return None;
