@@ -21,6 +21,7 @@ mod plans;
 mod readme;
 mod released;
 mod reports;
+mod saved_runs;
 mod seed;
 mod seeds;
 mod sequences;
