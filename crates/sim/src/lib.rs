@@ -117,10 +117,10 @@ pub mod runner {
     };
     pub use crate::failure::{Divergence, Failure, TaskState};
     pub use crate::run::fresh_thread::on_fresh_thread;
-    pub use crate::scenario::attrition::{Attrition, AttritionScope};
     pub use crate::scenario::cluster::ProcessFuture;
     pub use crate::scenario::context::{LocalityInfo, Peer};
     pub use crate::scenario::fault_injector::{FaultContext, FaultInjector};
+    pub use crate::scenario::faults::attrition::{Attrition, AttritionScope};
     pub use crate::scenario::{Count, Holds, Node};
     #[doc(no_inline)]
     pub use crate::{Chaos, Check, SimContext, Test, check};
@@ -141,7 +141,7 @@ pub mod command {
     pub use crate::scenario::date::Date;
     pub use crate::scenario::services::{Defect, Service};
     pub use crate::scenario::supervisor::evidence::Doubt;
-    pub use crate::scenario::supervisor::operator::disk_failure::DiskFailure;
+    pub use crate::scenario::supervisor::operations::DiskFailure;
     pub use crate::scenario::supervisor::process::{HealthCheck, Policy, Restart, Role};
     pub use crate::scenario::supervisor::rules::Stage;
     pub use crate::scenario::supervisor::violation::{Exit, Status};
@@ -184,7 +184,7 @@ pub use assertions::{mark_progress, setup_complete};
 pub use campaign::check::{Check, check};
 pub use scenario::Test;
 pub use scenario::context::SimContext;
-pub use scenario::fault_plan::Chaos;
+pub use scenario::faults::chaos::Chaos;
 pub use world::SimWorld;
 
 #[doc(no_inline)]

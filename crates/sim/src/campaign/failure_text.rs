@@ -11,9 +11,9 @@ use crate::campaign::{CAUSES_SHOWN_MAX, CampaignReport, FailedRun};
 use crate::failure::escaped;
 use crate::report::FailureDirectory;
 use crate::run::request::Scenario;
-use crate::scenario::crash_point::KINDS;
+use crate::scenario::faults::strategies::crash_point::KINDS;
 use crate::scenario::supervisor::evidence::Evidence;
-use crate::scenario::supervisor::operator::disk_failure::DiskFailure;
+use crate::scenario::supervisor::operations::DiskFailure;
 
 /// The full text for a campaign in which a run failed. Writes the files of its failures to `directory`.
 pub(crate) fn failure_text(

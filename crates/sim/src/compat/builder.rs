@@ -26,11 +26,11 @@ use crate::net::{NetworkConfiguration, NetworkFaults};
 use crate::providers::SimProviders;
 use crate::run::request::Scenario;
 use crate::scenario::Finishers;
-use crate::scenario::attrition::Attrition;
 use crate::scenario::cluster::ProcessFuture;
 use crate::scenario::context::{LocalityInfo, SimContext};
 use crate::scenario::fault_injector::FaultInjector;
-use crate::scenario::fault_plan::Chaos;
+use crate::scenario::faults::attrition::Attrition;
+use crate::scenario::faults::chaos::Chaos;
 use crate::scenario::{Count, EndRule, Test};
 
 /// The members that run the workload of a simulation.

@@ -30,7 +30,7 @@ pub use crate::kernel::test_event::{
 /// The former name of [`MessageAction`](crate::network::MessageAction).
 #[doc(no_inline)]
 pub use crate::net::MessageAction as Verdict;
-pub use crate::scenario::attrition::RebootKind;
+pub use crate::scenario::faults::attrition::RebootKind;
 pub use crate::world::sample_duration;
 pub use crate::world::thread_random::{
     current_sim_seed, get_current_sim_seed, reset_sim_rng, set_sim_seed, sim_random, sim_random_range,

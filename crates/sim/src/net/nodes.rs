@@ -10,6 +10,7 @@ use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
 use crate::net::tcp::connection::{EndId, Side, TcpState};
 use crate::random::choice::ChoiceFamily;
+use crate::random::setup_sites::PAIR_LATENCIES;
 
 /// How a node goes down, as far as the network is concerned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +31,7 @@ impl Network {
         if self.settings.pair_latency.end > 0 {
             for other in (0..count).map(NodeId) {
                 let [there, back] = Self::link_ids_between(node, other);
-                let site = PAIR_SITES + there.0;
+                let site = PAIR_LATENCIES + there.0;
                 let latency = self.settings.pair_latency.pick(&mut kernel.choices, ChoiceFamily::Setup, site);
                 for link in [there, back] {
                     self.link_mut(link).pair_latency = latency;
@@ -154,6 +155,3 @@ impl Network {
         local
     }
 }
-
-/// First setup site of the choices for latencies between pairs.
-const PAIR_SITES: u32 = 64;

@@ -20,9 +20,8 @@ impl Freedom {
         choices.pick(ChoiceFamily::Setup, self.site(), bound)
     }
 
-    /// The sites of other decisions count up from 0.
     pub(crate) const fn site(self) -> u32 {
-        999_000_000 + self as u32
+        super::setup_sites::FREEDOMS + self as u32
     }
 
     /// Describes an answer that is not the plain one.

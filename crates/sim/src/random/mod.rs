@@ -3,5 +3,6 @@
 pub(crate) mod choice;
 pub(crate) mod freedom;
 pub(crate) mod settings;
+pub(crate) mod setup_sites;
 pub(crate) mod sparse;
 pub(crate) mod stream;

@@ -4,6 +4,7 @@
 //! shared start. So all runs with one start draw the same values.
 
 use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape, is_branched};
+use crate::random::setup_sites::SETTINGS;
 use crate::random::stream::{Stream, scale};
 
 /// The origin of the values. Two runs can share a start only if theirs is equal.
@@ -25,7 +26,7 @@ impl Settings {
 
     /// Returns the entry for the variable at `index`, which has `count` values.
     pub(crate) fn pick(&self, index: u32, count: u64) -> (ChoiceKey, u64) {
-        let key = ChoiceKey { family: ChoiceFamily::Setup, place: SITES.start + index, number: 0 };
+        let key = ChoiceKey { family: ChoiceFamily::Setup, place: SETTINGS.start + index, number: 0 };
         assert!(is_setting(&key), "a test must have fewer variables than there are sites");
         let value = match self {
             Self::Drawn(seed) => {
@@ -40,8 +41,5 @@ impl Settings {
 }
 
 pub(crate) fn is_setting(key: &ChoiceKey) -> bool {
-    key.family == ChoiceFamily::Setup && SITES.contains(&key.place)
+    key.family == ChoiceFamily::Setup && SETTINGS.contains(&key.place)
 }
-
-/// They follow the sites of the outline and of the paces.
-const SITES: std::ops::Range<u32> = 2_100..2_200;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape, branch_key};
+use crate::random::choice::{ChoiceKey, Tape, branch_key};
+use crate::random::setup_sites::{SHARED_START, SHORT_LENGTH, key};
 
 /// The default is the run of a seed alone. A replay line has the others as entries of its tape.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -46,13 +47,13 @@ fn all_drawn() -> Tape {
     Tape::from([(branch_key(0), 0)])
 }
 
-/// Their sites follow that of the run without faults.
-const START: ChoiceKey = ChoiceKey { family: ChoiceFamily::Setup, place: 2_007, number: 0 };
-const LENGTH: ChoiceKey = ChoiceKey { family: ChoiceFamily::Setup, place: 2_008, number: 0 };
+const START: ChoiceKey = key(SHARED_START);
+const LENGTH: ChoiceKey = key(SHORT_LENGTH);
 
 #[cfg(test)]
 mod tests {
-    use super::{ChoiceFamily, ChoiceKey, Duration, Outline, Tape};
+    use super::{ChoiceKey, Duration, Outline, Tape};
+    use crate::random::choice::ChoiceFamily;
 
     #[test]
     fn a_tape_keeps_its_meaning_beside_an_outline() {

@@ -27,14 +27,15 @@ use crate::run::run_one_then;
 use crate::run::selection::{Selection, Selector, setup_choices};
 use crate::scenario::Finishers;
 use crate::scenario::cluster::{Cluster, Ending, FaultStop, with_causes};
-use crate::scenario::crash_point::{CrashPoint, RECOVERY_TIME};
 use crate::scenario::date::Date;
 use crate::scenario::fault_injector::FaultContext;
-use crate::scenario::fault_plan::{Chaos, Parts};
+use crate::scenario::faults::chaos::Chaos;
+use crate::scenario::faults::operator;
+use crate::scenario::faults::plan::Parts;
+use crate::scenario::faults::strategies::crash_point::{CrashPoint, RECOVERY_TIME};
 use crate::scenario::race::{Either, race};
 use crate::scenario::services::Defect;
 use crate::scenario::setup;
-use crate::scenario::supervisor::operator;
 use crate::scenario::supervisor::{Supervisor, Uptimes};
 use crate::scenario::version::Version;
 use crate::scenario::{Auditor, EndCheck, EndRule, Injector, Name, Test};
@@ -477,19 +478,10 @@ impl Phases {
                 return;
             }
         }
-        if let Some(bursts) = faults.bursts.take() {
-            let (course, weak) = (Rc::clone(&self.course), world.downgrade());
-            bursts.start(world, &self.cluster, Box::new(move |section| course.begin_burst(weak, section)));
-        }
-        if let Some(limits) = &faults.attrition {
-            limits.start_attrition(world, &self.cluster);
-        }
-        if let Some(events) = faults.events.take() {
-            events.start(world, &self.cluster);
-        }
-        if let Some(latency) = faults.latency.take() {
-            self.fault_stop.slow_down(world, latency);
-        }
+        let (course, weak) = (Rc::clone(&self.course), world.downgrade());
+        let on_burst = Box::new(move |section| course.begin_burst(weak, section));
+        let chaos = chaos.as_ref().expect("a run with a time of faults must have a chaos");
+        faults.start(world, &self.cluster, chaos, &self.fault_stop, on_burst);
     }
 
     async fn work_ends_within(&self, limit: Duration) -> bool {

@@ -14,11 +14,12 @@ use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
 use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape, branch_key};
 use crate::random::settings::Settings;
+use crate::random::setup_sites::WITHOUT_FAULTS;
 use crate::run::RunReport;
 use crate::run::branch::Snapshotter;
 use crate::run::listener::Listener;
 use crate::run::outline::Outline;
-use crate::scenario::fault_plan::ChaosKind;
+use crate::scenario::faults::chaos::ChaosKind;
 use crate::scenario::supervisor::summary::Summary;
 
 /// A system under test with its faults and checks. The same request must always give the same outcome.
@@ -208,7 +209,5 @@ impl Outcome {
     }
 }
 
-/// The site of the decision that turns off all faults. It follows those of the swarm.
-pub(super) const WITHOUT_FAULTS: u32 = 2_006;
 pub(super) const OLDER_MODEL: &str =
     "this line was saved before a correction of the simulated Linux and ext4, so the run may differ";

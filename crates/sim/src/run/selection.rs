@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use crate::kernel::fault_log::FaultFamily;
 use crate::random::choice::{ChoiceFamily, Choices, Tape};
+use crate::random::setup_sites::WITHOUT_FAULTS;
 use crate::run::outline::quiet_time;
-use crate::run::request::{Request, WITHOUT_FAULTS};
-use crate::scenario::crash_point::CrashPoint;
-use crate::scenario::fault_plan::{Chaos, Faults, Parts};
+use crate::run::request::Request;
+use crate::scenario::faults::chaos::Chaos;
+use crate::scenario::faults::plan::{Faults, Parts};
+use crate::scenario::faults::strategies::crash_point::CrashPoint;
 use crate::scenario::version::Version;
 use crate::world::nodes::code_sites::CodeSites;
 use crate::world::{WorldConfig, WorldState};
@@ -61,7 +63,7 @@ impl Selector {
         let crash_point = CrashPoint::given(choices);
         Selection {
             chaos,
-            families_on: faults.families(),
+            families_on: faults.on.clone(),
             faults,
             has_faults,
             has_plain_answers,

@@ -1,20 +1,14 @@
 //! The definition of a test: members, faults, checks.
 
-pub(crate) mod attrition;
-pub(crate) mod bursts;
 pub(crate) mod cluster;
 pub(crate) mod context;
-pub(crate) mod crash_point;
 pub(crate) mod date;
-mod decider;
-pub(crate) mod event_faults;
 pub(crate) mod fault_injector;
-pub(crate) mod fault_plan;
+pub(crate) mod faults;
 pub(crate) mod race;
 pub(crate) mod services;
 pub(crate) mod setup;
 pub(crate) mod supervisor;
-mod swarm;
 pub(crate) mod version;
 
 use std::cell::RefCell;
@@ -35,11 +29,12 @@ use crate::assertions::{Invariant, InvariantView, StateRegistry};
 use crate::disk::DiskImage;
 use crate::random::choice::{Chance, ChoiceFamily, Choices, Tape};
 use crate::random::settings::Settings;
+use crate::random::setup_sites::{COUNTS, DRAWN};
 use crate::scenario::cluster::{MemberPlan, OnError, ProcessFuture};
 use crate::scenario::context::{Peer, SimContext};
 use crate::scenario::date::Date;
 use crate::scenario::fault_injector::FaultContext;
-use crate::scenario::fault_plan::Chaos;
+use crate::scenario::faults::chaos::Chaos;
 use crate::scenario::services::Defect;
 use crate::scenario::supervisor::Supervisor;
 use crate::world::nodes::sdk::HistoryFormat;
@@ -629,9 +624,6 @@ pub(crate) enum EndRule {
     FirstClient,
 }
 
-/// Site numbers of the decisions on counts and configurations. They follow those of faults.
-const COUNTS: u32 = 3_000;
-const DRAWN: u32 = 4_000;
 /// Site number of the decisions of [`Test::some_of`]. Lower numbers belong to [`Test::pick`] and to injectors.
 const SOME_OF: u32 = 2;
 

@@ -23,7 +23,7 @@ use crate::random::choice::{ChoiceKey, FAMILIES, Tape};
 use crate::run::RunReport;
 use crate::run::outline::Outline;
 use crate::run::request::{Outcome, Request, Source};
-use crate::scenario::fault_plan::ChaosKind;
+use crate::scenario::faults::chaos::ChaosKind;
 use crate::scenario::supervisor::evidence::Evidence;
 use crate::scenario::supervisor::summary::Summary;
 use crate::world::nodes::code_sites::{SiteFault, SitesSeen};

@@ -17,7 +17,7 @@ use crate::random::choice::{Tape, branch_key, code_key};
 use crate::random::stream::Stream;
 use crate::run::RunReport;
 use crate::run::request::{Outcome, Request, Scenario};
-use crate::scenario::fault_plan::SEQUENCE;
+use crate::scenario::faults::plan::SEQUENCE;
 use crate::world::nodes::code_sites::StallCrashes;
 
 pub(super) struct SiteCorpus {

@@ -35,8 +35,8 @@ use crate::random::stream::Stream;
 use crate::run::outline::Outline;
 use crate::run::request::{Outcome, Request, Scenario, Source};
 use crate::scenario::cluster::with_causes;
-use crate::scenario::crash_point::{CrashPoint, KINDS};
-use crate::scenario::fault_plan::{AIMED_CHAIN, SEQUENCE};
+use crate::scenario::faults::plan::{AIMED_CHAIN, SEQUENCE};
+use crate::scenario::faults::strategies::crash_point::{CrashPoint, KINDS};
 use crate::scenario::supervisor::evidence::Evidence;
 
 /// Runs the campaign.

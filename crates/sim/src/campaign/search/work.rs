@@ -9,7 +9,7 @@ use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::progress::{MARKS_MAX, Work};
 use crate::report::{Advice, counted};
 use crate::run::request::Outcome;
-use crate::scenario::fault_plan::ChaosKind;
+use crate::scenario::faults::chaos::ChaosKind;
 
 /// The work of all full runs that lasted until their faults were healed.
 #[derive(Debug, Default)]

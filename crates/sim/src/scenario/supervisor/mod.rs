@@ -2,8 +2,7 @@
 //! them, and this module connects both to the world.
 
 pub(crate) mod evidence;
-mod operations;
-pub(crate) mod operator;
+pub(crate) mod operations;
 pub(crate) mod process;
 pub(crate) mod rules;
 pub(crate) mod summary;
@@ -23,7 +22,7 @@ use crate::failure::Failure;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::incident::{Happened, OUTPUT};
 use crate::scenario::context::SimContext;
-use crate::scenario::supervisor::operator::disk_failure::DiskFailure;
+use crate::scenario::supervisor::operations::DiskFailure;
 use crate::world::{WorldState, enter, registry};
 use process::{Policy, Process, Role, State};
 use rules::{Rules, Stage};

@@ -1,4 +1,4 @@
-//! The facts that the [operator](crate::scenario::supervisor::operator) needs, and the versions of the services.
+//! The facts that the operator needs, and the versions of the services.
 
 use std::time::Duration;
 
@@ -6,7 +6,45 @@ use super::Supervisor;
 use super::process::{Role, State};
 use super::rules::Stage;
 use crate::kernel::NodeId;
-use crate::scenario::supervisor::operator::disk_failure::DiskFailure;
+use crate::kernel::fault_log::FaultFamily;
+
+/// The failures that a Compose file can ask for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DiskFailure {
+    /// One fsync fails, and loses its data.
+    FailedSync,
+    /// No block can be allocated for some time.
+    Full,
+    /// One bit of a file flips.
+    FlippedBit,
+    /// The server boots with an empty disk.
+    Lost,
+}
+
+impl DiskFailure {
+    /// All failures.
+    pub const ALL: [Self; 4] = [Self::FailedSync, Self::Full, Self::FlippedBit, Self::Lost];
+
+    /// Its name in a Compose file.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::FailedSync => "failed_fsync",
+            Self::Full => "full_disk",
+            Self::FlippedBit => "flipped_bit",
+            Self::Lost => "lost_disk",
+        }
+    }
+
+    /// The family in which it is counted, if a program meets it.
+    pub(crate) const fn family(self) -> FaultFamily {
+        match self {
+            Self::FailedSync => FaultFamily::SyncFailure,
+            Self::Full => FaultFamily::NoSpace,
+            Self::FlippedBit => FaultFamily::BitRot,
+            Self::Lost => FaultFamily::CrashAndWipe,
+        }
+    }
+}
 
 impl Supervisor {
     /// Number of upgrades that a service has had until its latest boot.

@@ -202,5 +202,5 @@ fn recent_failure(process: &Process, now: Duration) -> Option<Obstacle> {
 }
 
 /// A server without a health check is ready when it has run for this time, beside all others.
-pub(super) const SETTLE_TIME: Duration = Duration::from_secs(2);
+pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(2);
 const UPTIME_MIN: Duration = Duration::from_secs(30);

@@ -6,13 +6,14 @@
 
 use std::time::Duration;
 
-use super::{Driver, Outages};
 use crate::kernel::NodeId;
 use crate::kernel::triggers::{Arming, Source, fault_site};
 use crate::random::choice::ChoiceFamily;
 use crate::scenario::cluster::Cluster;
-use crate::scenario::decider::Decider;
-use crate::scenario::event_faults::next_fired;
+use crate::scenario::faults::decider::Decider;
+use crate::scenario::faults::driver::Driver;
+use crate::scenario::faults::events::next_fired;
+use crate::scenario::faults::outage::Outages;
 use crate::world::enter;
 use crate::world::nodes::code_sites::STALL_MAX;
 

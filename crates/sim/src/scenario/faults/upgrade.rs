@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Operator, Stop};
+use super::operator::{Operator, Stop};
 use crate::random::choice::Chance;
 use crate::scenario::supervisor::rules::SETTLE_TIME;
 

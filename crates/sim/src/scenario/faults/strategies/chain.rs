@@ -9,24 +9,25 @@ use std::time::Duration;
 use samestep_provider_traits::workload::Role;
 
 use super::aim::{Moment, Targets};
-use super::outage::nodes_with;
-use super::{Driver, Outages, Site};
+use super::pace::Pace;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::FaultFamily;
 use crate::net::{Partition, PartitionId};
 use crate::random::choice::Chance;
-use crate::scenario::decider::Decider;
+use crate::scenario::faults::decider::Decider;
+use crate::scenario::faults::driver::{Driver, Site};
+use crate::scenario::faults::outage::{Outages, nodes_with};
 
 /// The faults that a chain may have.
 #[derive(Debug)]
 pub(crate) struct Chain {
-    pub(in crate::scenario) outages: Outages,
+    pub(crate) outages: Outages,
     /// The longest time of one outage.
-    pub(in crate::scenario) span_max: Duration,
+    pub(crate) span_max: Duration,
     /// Whether only a minority may be down or paused at a time.
-    pub(in crate::scenario) keeps_majority: bool,
+    pub(crate) keeps_majority: bool,
     /// Whether the search has asked for an aimed chain. Otherwise, the seed decides that.
-    pub(in crate::scenario) must_aim: bool,
+    pub(crate) must_aim: bool,
 }
 
 /// The settings that a run draws once. A chain of similar steps is more likely to complete a pattern.
@@ -61,7 +62,7 @@ struct Step {
 
 impl Chain {
     /// The fewest servers that a cluster needs.
-    pub(in crate::scenario) const fn size_min(&self) -> usize {
+    pub(crate) const fn size_min(&self) -> usize {
         if self.keeps_majority { 3 } else { 2 }
     }
 }
@@ -71,7 +72,7 @@ impl Driver {
         let (schedule, decider) = (self.decider(Site::Schedule), self.decider(Site::Burst));
         let style = self.draw_style(chain, &schedule)?;
         let mut absences: VecDeque<Absence> = VecDeque::new();
-        let mut span = self.bursts.pace.window(&schedule)? * 2;
+        let mut span = Pace::frequent(self.duration).window(&schedule)? * 2;
         let mut moment = Moment::Start;
         for section in 1.. {
             self.begin_section(section)?;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use crate::random::choice::{ChoiceFamily, Choices};
-use crate::scenario::decider::Decider;
+use crate::random::setup_sites::PACE;
+use crate::scenario::faults::decider::Decider;
 
 /// Decides when the bursts of a run are due, counted from the start of its faults.
 #[derive(Clone, Copy, Debug)]
@@ -31,14 +32,14 @@ enum Kind {
 
 impl Pace {
     /// Draws the pace of a run. Returns `None` if its faults are dense: they then act all the time.
-    pub(in crate::scenario) fn draw(
+    pub(crate) fn draw(
         choices: &mut Choices,
         duration: Duration,
         is_datacenter: bool,
         hits_setup: bool,
     ) -> Option<Self> {
         let kinds: &[Option<Kind>] = if is_datacenter { &DATACENTER } else { &SWARM };
-        let index = choices.pick(ChoiceFamily::Setup, SITE, kinds.len() as u64);
+        let index = choices.pick(ChoiceFamily::Setup, PACE, kinds.len() as u64);
         Some(Self {
             kind: kinds[usize::try_from(index).unwrap_or(0)]?,
             hits_setup,
@@ -46,17 +47,17 @@ impl Pace {
         })
     }
 
-    pub(in crate::scenario) fn frequent(duration: Duration) -> Self {
+    pub(crate) fn frequent(duration: Duration) -> Self {
         Self { kind: Kind::Frequent, duration, unit: (duration / 10).min(UNIT_MAX), hits_setup: false }
     }
 
     /// The system is as slow as in a full run. So a short one has fewer bursts, and not briefer ones.
-    pub(in crate::scenario) fn for_short_run(self) -> Self {
+    pub(crate) fn for_short_run(self) -> Self {
         let kind = if self.is_sparse() && self.duration < RECOVERY_MIN { Kind::Single } else { self.kind };
         Self { kind, unit: (self.duration / 2).min(UNIT_MAX), ..self }
     }
 
-    pub(in crate::scenario) fn is_sparse(self) -> bool {
+    pub(crate) fn is_sparse(self) -> bool {
         matches!(self.kind, Kind::Sparse | Kind::Single)
     }
 
@@ -137,12 +138,11 @@ const DATACENTER: [Option<Kind>; 10] = [
     Some(Kind::Sparse),
     None,
 ];
-const SITE: u32 = 2_003;
 /// An early burst comes after 1 ms to 1 s.
 const EARLY_HALVINGS: usize = 11;
 const UNIT_MAX: Duration = Duration::from_secs(1);
 const GAP_MIN: Duration = Duration::from_micros(1);
 const SPARSE_GAP_MAX: Duration = Duration::from_secs(30);
 /// In less time, few systems recover from a burst and work again.
-pub(in crate::scenario) const RECOVERY_MIN: Duration = Duration::from_secs(4);
+pub(crate) const RECOVERY_MIN: Duration = Duration::from_secs(4);
 const RECOVERY_MAX: Duration = Duration::from_secs(60);

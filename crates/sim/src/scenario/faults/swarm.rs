@@ -9,7 +9,8 @@ use crate::net::{
     ChaosConfiguration, ConnectFailureMode, NetworkConfiguration, NetworkFaults, PartitionStrategy,
 };
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
-use crate::scenario::attrition::Attrition;
+use crate::random::setup_sites::{KILLS, LATENCY, SCHEDULE, STRENGTHS};
+use crate::scenario::faults::attrition::Attrition;
 use crate::wall_clock::ClockConfiguration;
 use crate::world::SchedulePolicy;
 
@@ -174,9 +175,3 @@ impl Draw<'_> {
         attrition
     }
 }
-
-/// Site numbers of the decisions. Those of strengths follow those of families.
-const STRENGTHS: u32 = 1_000;
-const SCHEDULE: u32 = 2_000;
-const LATENCY: u32 = 2_001;
-const KILLS: u32 = 2_002;

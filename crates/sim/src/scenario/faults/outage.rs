@@ -10,21 +10,21 @@ use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::triggers::{Fired, Risk, Source};
 use crate::kernel::{Down, NodeId};
 use crate::net::Partition;
-use crate::scenario::attrition::{Attrition, Limits};
 use crate::scenario::cluster::Cluster;
-use crate::scenario::decider::Decider;
+use crate::scenario::faults::attrition::{Attrition, Limits};
+use crate::scenario::faults::decider::Decider;
 use crate::world::enter;
 
 /// The outages that a test allows.
 #[derive(Clone, Debug)]
 pub(crate) struct Outages {
     /// The families that the test has not left out.
-    pub(in crate::scenario) families: Vec<FaultFamily>,
-    pub(in crate::scenario) limits: Limits,
+    pub(crate) families: Vec<FaultFamily>,
+    pub(crate) limits: Limits,
     /// Whether the test configures the disks. If not, a power cut never keeps the page cache.
-    pub(in crate::scenario) has_given_disks: bool,
+    pub(crate) has_given_disks: bool,
     /// How long faults act.
-    pub(in crate::scenario) duration: Duration,
+    pub(crate) duration: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

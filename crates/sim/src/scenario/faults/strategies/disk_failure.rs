@@ -7,32 +7,19 @@ use std::time::Duration;
 
 use samestep_provider_traits::TimeProvider;
 
-use super::{Operator, POLL_TIME, Stop};
 use crate::disk::Disks;
-use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::fault_log::incident::Happened;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Down, NodeId};
 use crate::providers::SimTimeProvider;
 use crate::random::choice::Chance;
+use crate::scenario::faults::operator::{Operator, POLL_TIME, Stop};
 use crate::scenario::race::race;
+use crate::scenario::supervisor::operations::DiskFailure;
 use crate::world::enter;
 
-/// The failures that a Compose file can ask for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum DiskFailure {
-    /// One fsync fails, and loses its data.
-    FailedSync,
-    /// No block can be allocated for some time.
-    Full,
-    /// One bit of a file flips.
-    FlippedBit,
-    /// The server boots with an empty disk.
-    Lost,
-}
-
 #[derive(Clone, Copy)]
-pub(super) struct Plan {
+pub(crate) struct Plan {
     failure: DiskFailure,
     service: usize,
     node: NodeId,
@@ -43,36 +30,11 @@ pub(super) struct Plan {
     /// The restart that makes the server read its files, and the earliest time for it.
     restart: Option<(Stop, Duration)>,
     /// Whether the run has no bursts. The recovery from a crash can write the lost data again, and so hide a bug.
-    pub(super) is_alone: bool,
-}
-
-impl DiskFailure {
-    /// All failures.
-    pub const ALL: [Self; 4] = [Self::FailedSync, Self::Full, Self::FlippedBit, Self::Lost];
-
-    /// Its name in a Compose file.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::FailedSync => "failed_fsync",
-            Self::Full => "full_disk",
-            Self::FlippedBit => "flipped_bit",
-            Self::Lost => "lost_disk",
-        }
-    }
-
-    /// The family in which it is counted, if a program meets it.
-    pub(crate) const fn family(self) -> FaultFamily {
-        match self {
-            Self::FailedSync => FaultFamily::SyncFailure,
-            Self::Full => FaultFamily::NoSpace,
-            Self::FlippedBit => FaultFamily::BitRot,
-            Self::Lost => FaultFamily::CrashAndWipe,
-        }
-    }
+    pub(crate) is_alone: bool,
 }
 
 impl Operator {
-    pub(super) fn draw_disk_failure(&self) -> Option<Plan> {
+    pub(crate) fn draw_disk_failure(&self) -> Option<Plan> {
         let allowed = self.supervisor.disk_failures();
         if allowed.is_empty() {
             return None;
@@ -104,7 +66,7 @@ impl Operator {
         })
     }
 
-    pub(super) async fn fail_disk(self, plan: Plan) -> Option<()> {
+    pub(crate) async fn fail_disk(self, plan: Plan) -> Option<()> {
         self.sleep_until(plan.due).await?;
         self.inject(plan).await?;
         if let Some((stop, time)) =

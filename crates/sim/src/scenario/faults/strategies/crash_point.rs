@@ -11,7 +11,8 @@ use samestep_provider_traits::{JoinHandle, TimeProvider};
 use crate::disk::CrashKind;
 use crate::kernel::{Down, NodeId};
 use crate::providers::SimTimeProvider;
-use crate::random::choice::{ChoiceFamily, ChoiceKey, Choices, Tape, branch_key};
+use crate::random::choice::{ChoiceFamily, Choices, Tape, branch_key};
+use crate::random::setup_sites::{CRASH_CALL, CRASH_KIND, key};
 use crate::scenario::cluster::Cluster;
 use crate::world::{SimJoinHandle, SimWorld, enter};
 
@@ -28,14 +29,13 @@ pub(crate) struct CrashPoint {
 impl CrashPoint {
     /// The crash point that the tape of a run selects.
     pub(crate) fn given(choices: &mut Choices) -> Self {
-        let [call, kind] = [CALL, KIND].map(|site| choices.given(ChoiceFamily::Setup, site));
+        let [call, kind] = [CRASH_CALL, CRASH_KIND].map(|site| choices.given(ChoiceFamily::Setup, site));
         Self { call, kind }
     }
 
     /// The tape that adds this crash to the run of a seed.
     pub(crate) fn tape(self) -> Tape {
-        let key = |site| ChoiceKey { family: ChoiceFamily::Setup, place: site, number: 0 };
-        Tape::from([(key(CALL), self.call), (key(KIND), self.kind), (branch_key(0), 0)])
+        Tape::from([(key(CRASH_CALL), self.call), (key(CRASH_KIND), self.kind), (branch_key(0), 0)])
     }
 
     /// Starts to count the disk calls of servers. Returns the task that waits for the crash point, if there is one.
@@ -96,8 +96,6 @@ impl CrashPoint {
 
 /// The effects that each crash point is tried with.
 pub(crate) const KINDS: [CrashKind; 3] = [CrashKind::LosesAll, CrashKind::Clean, CrashKind::Mixed];
-const CALL: u32 = 5_100;
-const KIND: u32 = 5_101;
 const DOWN_TIME: Duration = Duration::from_millis(1);
 /// The run continues at least this long after the boot, so that the checks in the server's recovery run.
 pub(crate) const RECOVERY_TIME: Duration = Duration::from_secs(5);

@@ -2,9 +2,6 @@
 //!
 //! Each task makes its decisions when faults begin. So they keep their numbers if shrinking removes a burst.
 
-pub(crate) mod disk_failure;
-mod upgrade;
-
 use std::time::Duration;
 
 use crate::kernel::NodeId;
@@ -12,27 +9,27 @@ use crate::kernel::fault_arrivals::Spared;
 use crate::kernel::fault_log::FaultFamily;
 use crate::random::choice::{Chance, ChoiceFamily};
 use crate::scenario::cluster::Cluster;
-use crate::scenario::decider::Decider;
-use crate::scenario::fault_plan::Chaos;
+use crate::scenario::faults::chaos::Chaos;
+use crate::scenario::faults::decider::Decider;
 use crate::scenario::supervisor::Supervisor;
 use crate::world::{SimWorld, enter};
 
 /// Its methods return `None` if faults are healed, or if the world has ended.
 #[derive(Clone)]
-struct Operator {
-    cluster: Cluster,
-    supervisor: Supervisor,
+pub(super) struct Operator {
+    pub(super) cluster: Cluster,
+    pub(super) supervisor: Supervisor,
     /// Whether the test allows crashes, and shutdowns.
-    may_kill: bool,
-    may_shut_down: bool,
-    began_at: Duration,
+    pub(super) may_kill: bool,
+    pub(super) may_shut_down: bool,
+    pub(super) began_at: Duration,
     /// How long faults act.
-    duration: Duration,
+    pub(super) duration: Duration,
 }
 
 /// The way in which a restart ends the program.
 #[derive(Clone, Copy, Debug)]
-enum Stop {
+pub(super) enum Stop {
     Shutdown,
     Kill,
 }
@@ -63,25 +60,25 @@ pub(crate) fn start(world: &SimWorld, cluster: &Cluster, supervisor: &Supervisor
 
 impl Operator {
     /// The sites follow those of the bursts.
-    fn decider(&self, site: u32) -> Decider<'_> {
+    pub(super) fn decider(&self, site: u32) -> Decider<'_> {
         let first = u32::try_from(self.cluster.len().next_multiple_of(64)).expect("members must fit a `u32`");
         Decider::new(&self.cluster, ChoiceFamily::Node, first + FIRST_SITE + site)
     }
 
     /// The default outcome is a shutdown. A test that allows neither way gets that too.
-    fn draw_stop(&self, decider: &Decider<'_>) -> Option<Stop> {
+    pub(super) fn draw_stop(&self, decider: &Decider<'_>) -> Option<Stop> {
         let kills = decider.happens(Chance::one_in(1, 3))? || !self.may_shut_down;
         Some(if kills && self.may_kill { Stop::Kill } else { Stop::Shutdown })
     }
 
     /// `time` counts from the start of the faults.
-    async fn sleep_until(&self, time: Duration) -> Option<()> {
+    pub(super) async fn sleep_until(&self, time: Duration) -> Option<()> {
         let left = (self.began_at + time).saturating_sub(self.cluster.world()?.now());
         self.cluster.faults_go_on_after(left).await.then_some(())
     }
 
     /// Waits until no other fault has stopped a server of the member's cluster.
-    async fn wait_for_cluster(&self, member: usize) -> Option<()> {
+    pub(super) async fn wait_for_cluster(&self, member: usize) -> Option<()> {
         let cluster = &self.cluster;
         while !cluster.is_running(member) || cluster.group_of(member).0 > 0 || cluster.refuses_faults() {
             cluster.faults_go_on_after(POLL_TIME).await.then_some(())?;
@@ -90,7 +87,7 @@ impl Operator {
     }
 
     /// Takes the member down. It keeps its page cache.
-    async fn stop(&self, member: usize, stop: Stop) -> Option<()> {
+    pub(super) async fn stop(&self, member: usize, stop: Stop) -> Option<()> {
         match stop {
             Stop::Shutdown => self.cluster.shut_down(&[member], GRACE).await,
             Stop::Kill => self.cluster.end_process(member, Some(FaultFamily::Crash)),
@@ -98,17 +95,17 @@ impl Operator {
         (!self.cluster.is_up(member)).then_some(())
     }
 
-    async fn boot(&self, member: usize) {
+    pub(super) async fn boot(&self, member: usize) {
         self.cluster.faults_go_on_after(DOWNTIME).await;
         self.cluster.bring_up(member);
     }
 
-    fn member_of(&self, node: NodeId) -> usize {
+    pub(super) fn member_of(&self, node: NodeId) -> usize {
         self.cluster.index_of_node(node).expect("each service must be a member")
     }
 }
 
 const FIRST_SITE: u32 = 16;
-const POLL_TIME: Duration = Duration::from_millis(50);
+pub(super) const POLL_TIME: Duration = Duration::from_millis(50);
 const GRACE: Duration = Duration::from_secs(5);
 const DOWNTIME: Duration = Duration::from_millis(10);

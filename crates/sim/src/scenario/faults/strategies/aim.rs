@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use super::{Driver, Site};
 use crate::kernel::NodeId;
 use crate::kernel::changes::Aim;
 use crate::kernel::triggers::Arming;
-use crate::scenario::decider::Decider;
+use crate::scenario::faults::decider::Decider;
+use crate::scenario::faults::driver::{Driver, Site};
 
 /// The moment at which a step takes out the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,9 +13,10 @@ use crate::kernel::{Down, NodeId};
 use crate::net::Partition;
 use crate::net::config::latency::Nanos;
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
-use crate::scenario::attrition::{Attrition, Limits};
+use crate::random::setup_sites::EVENT_FAULTS;
 use crate::scenario::cluster::Cluster;
-use crate::scenario::decider::Decider;
+use crate::scenario::faults::attrition::{Attrition, Limits};
+use crate::scenario::faults::decider::Decider;
 use crate::scenario::race::{Either, race};
 use crate::world::{SimWorld, enter};
 
@@ -37,7 +38,8 @@ impl EventFaults {
     /// the default outcome.
     pub(super) fn draw(choices: &mut Choices, allowed: &[FaultFamily], limits: &Limits) -> Option<Self> {
         let mut pick = |offset: u32, bound: usize| {
-            usize::try_from(choices.pick(ChoiceFamily::Setup, SETUP + offset, bound as u64)).unwrap_or(0)
+            usize::try_from(choices.pick(ChoiceFamily::Setup, EVENT_FAULTS + offset, bound as u64))
+                .unwrap_or(0)
         };
         let mut rarities = Rarities::default();
         if allowed.contains(&FaultFamily::Crash) {
@@ -178,8 +180,6 @@ pub(super) async fn next_fired(world: WorldId) -> Fired {
     poll.await
 }
 
-/// The site of the first decision of the setup.
-const SETUP: u32 = 5_000;
 const DISK_RARITIES: [u32; 5] = [0, 2, 3, 6, 20];
 const SEND_RARITIES: [u32; 4] = [0, 0, 4, 32];
 const CHECK_RARITIES: [u32; 3] = [0, 1, 3];

@@ -7,12 +7,13 @@ use samestep_provider_traits::TimeProvider;
 use samestep_provider_traits::workload::Role;
 
 use crate::kernel::Down;
+use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::setters::setters;
 use crate::providers::SimTimeProvider;
 use crate::random::choice::{Chance, ChoiceFamily};
 use crate::scenario::cluster::Cluster;
 use crate::scenario::context::Peer;
-use crate::scenario::decider::Decider;
+use crate::scenario::faults::decider::Decider;
 use crate::world::SimWorld;
 
 /// The name of [`Down`](crate::Down) in later versions of moonpool-sim.
@@ -110,6 +111,16 @@ impl Attrition {
     pub(super) fn applies_to(&self, peer: &Peer) -> bool {
         let has_tag = |(key, value): &(String, String)| peer.tag(key) == Some(value);
         peer.role == Role::Server && self.tag.as_ref().is_none_or(has_tag)
+    }
+
+    pub(super) fn families(&self) -> impl Iterator<Item = FaultFamily> {
+        let weighed = [
+            (FaultFamily::Crash, self.crash),
+            (FaultFamily::CrashAndWipe, self.crash_and_wipe),
+            (FaultFamily::GracefulReboot, self.graceful),
+            (FaultFamily::Pause, self.pause),
+        ];
+        weighed.into_iter().filter(|(_, weight)| *weight > 0).map(|(family, _)| family)
     }
 
     fn kinds(&self) -> Vec<Kind> {

@@ -1,0 +1,45 @@
+//! The sites of the decisions in [`ChoiceFamily::Setup`]. Saved replay lines have these numbers, so none may change.
+//!
+//! The lowest sites say whether a family of faults is on, and have the number of that family.
+
+use std::ops::Range;
+
+use super::choice::{ChoiceFamily, ChoiceKey};
+
+/// The first of the latencies between two nodes.
+pub(crate) const PAIR_LATENCIES: u32 = 64;
+/// The first of the strengths of the families.
+pub(crate) const STRENGTHS: u32 = 1_000;
+pub(crate) const SCHEDULE: u32 = 2_000;
+pub(crate) const LATENCY: u32 = 2_001;
+/// Whether many crashes kill only the process.
+pub(crate) const KILLS: u32 = 2_002;
+pub(crate) const PACE: u32 = 2_003;
+/// Whether faults hit the setup.
+pub(crate) const EARLY: u32 = 2_004;
+/// Whether a slow network stays so between bursts.
+pub(crate) const STAYS_SLOW: u32 = 2_005;
+pub(crate) const WITHOUT_FAULTS: u32 = 2_006;
+pub(crate) const SHARED_START: u32 = 2_007;
+pub(crate) const SHORT_LENGTH: u32 = 2_008;
+/// Whether the seed draws a chain.
+pub(crate) const CHAIN: u32 = 2_009;
+/// The strategy that the search has chosen.
+pub(crate) const STRATEGY: u32 = 2_010;
+/// The variables of `vary`.
+pub(crate) const SETTINGS: Range<u32> = 2_100..2_200;
+/// The first of the numbers of members.
+pub(crate) const COUNTS: u32 = 3_000;
+/// The configurations that the builder of `compat` draws.
+pub(crate) const DRAWN: u32 = 4_000;
+/// The first of the settings of faults at events.
+pub(crate) const EVENT_FAULTS: u32 = 5_000;
+pub(crate) const CRASH_CALL: u32 = 5_100;
+pub(crate) const CRASH_KIND: u32 = 5_101;
+/// The first of the [answers of Linux](super::freedom::Freedom).
+pub(crate) const FREEDOMS: u32 = 999_000_000;
+
+/// The key of the first decision at `site`.
+pub(crate) const fn key(site: u32) -> ChoiceKey {
+    ChoiceKey { family: ChoiceFamily::Setup, place: site, number: 0 }
+}

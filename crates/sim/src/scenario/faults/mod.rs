@@ -1,0 +1,14 @@
+//! The faults of a run. [`chaos`] has those that a test allows, and [`plan`] decides those of one run. Each file in
+//! [`strategies`] is one way to choose their targets and their times.
+
+pub(crate) mod attrition;
+pub(crate) mod chaos;
+mod decider;
+mod driver;
+mod events;
+pub(crate) mod operator;
+mod outage;
+pub(crate) mod plan;
+pub(crate) mod strategies;
+mod swarm;
+mod upgrade;

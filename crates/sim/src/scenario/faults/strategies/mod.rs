@@ -1,0 +1,45 @@
+//! The strategies, and the task that runs one.
+
+mod aim;
+pub(super) mod bursts;
+pub(super) mod chain;
+pub(crate) mod crash_point;
+mod disk_failure;
+pub(super) mod pace;
+mod stall_crash;
+
+use super::driver::Driver;
+use super::outage::Outages;
+use crate::scenario::race::race;
+use crate::world::SimWorld;
+use crate::world::nodes::code_sites::StallCrashes;
+use bursts::Bursts;
+use chain::Chain;
+
+/// A strategy that needs a task, with its settings.
+#[derive(Debug)]
+pub(super) enum Script {
+    Bursts(Box<Bursts>),
+    Chain(Chain),
+    StallCrashes(StallCrashes, Outages),
+}
+
+impl Script {
+    /// Starts the task. It ends when faults are healed.
+    pub(super) fn start(mut self, world: &SimWorld, driver: Driver) {
+        if let Self::Bursts(bursts) = &mut self {
+            bursts.prepare(world);
+        }
+        drop(world.spawn(None, "bursts of faults", async move {
+            race(driver.cluster.healed(), self.run(&driver)).await;
+        }));
+    }
+
+    async fn run(&self, driver: &Driver) -> Option<()> {
+        match self {
+            Self::Bursts(bursts) => bursts.run(driver).await,
+            Self::Chain(chain) => driver.run_chain(chain).await,
+            Self::StallCrashes(_, outages) => driver.crash_after_stalls(outages).await,
+        }
+    }
+}
