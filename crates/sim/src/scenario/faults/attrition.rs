@@ -6,13 +6,13 @@ use std::time::Duration;
 use samestep_provider_traits::TimeProvider;
 use samestep_provider_traits::workload::Role;
 
-use crate::kernel::Down;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::setters::setters;
 use crate::providers::SimTimeProvider;
 use crate::random::choice::{Chance, ChoiceFamily};
 use crate::scenario::cluster::Cluster;
 use crate::scenario::context::Peer;
+use crate::scenario::faults::apply::{Fault, apply};
 use crate::scenario::faults::decider::Decider;
 use crate::world::SimWorld;
 
@@ -125,10 +125,10 @@ impl Attrition {
 
     fn kinds(&self) -> Vec<Kind> {
         let weighed = [
-            (Kind::Down(Down::Crash), self.crash),
+            (Kind::Crash, self.crash),
             (Kind::Graceful, self.graceful),
             (Kind::Pause, self.pause),
-            (Kind::Down(Down::CrashAndWipe), self.crash_and_wipe),
+            (Kind::Wipe, self.crash_and_wipe),
         ];
         weighed.into_iter().flat_map(|(kind, weight)| (0..weight).map(move |_| kind)).collect()
     }
@@ -136,7 +136,8 @@ impl Attrition {
 
 #[derive(Clone, Copy)]
 enum Kind {
-    Down(Down),
+    Crash,
+    Wipe,
     Graceful,
     Pause,
 }
@@ -226,33 +227,20 @@ impl Limits {
         let acts = decider.happens(Chance::ALWAYS)?;
         let kind = *kinds.get(decider.index(kinds.len())?).filter(|_| acts)?;
         let together = self.victims(cluster, index, matches!(kind, Kind::Pause))?;
-        let away = match kind {
-            Kind::Pause => {
-                for index in &together {
-                    cluster.world()?.pause(cluster.node(*index));
-                }
-                time_in(decider, &attrition.pause_duration)?
-            }
-            Kind::Down(how) => {
-                for index in &together {
-                    cluster.take_down(*index, how);
-                }
-                time_in(decider, &attrition.recovery)?
-            }
+        let (fault, times) = match kind {
+            Kind::Pause => (Fault::Pause(&together), &attrition.pause_duration),
+            Kind::Crash => (Fault::Crash(&together, None), &attrition.recovery),
+            Kind::Wipe => (Fault::Wipe(&together), &attrition.recovery),
             Kind::Graceful => {
-                let grace = decider.within(&attrition.grace)?;
-                let recovery = time_in(decider, &attrition.recovery)?;
-                cluster.shut_down(&together, grace).await;
-                recovery
+                (Fault::ShutDown(&together, decider.within(&attrition.grace)?), &attrition.recovery)
             }
         };
+        // A shutdown takes time, so its downtime is drawn first.
+        let drawn = if matches!(kind, Kind::Graceful) { time_in(decider, times) } else { None };
+        let undo = apply(cluster, fault).await?;
         let time = SimTimeProvider::new(&cluster.world()?);
-        time.sleep(away).await;
-        for index in together {
-            cluster.world()?.resume(cluster.node(index));
-            cluster.bring_up(index);
-        }
-        Some(())
+        time.sleep(drawn.or_else(|| time_in(decider, times))?).await;
+        undo.restore(cluster)
     }
 }
 

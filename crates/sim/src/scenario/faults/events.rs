@@ -6,15 +6,15 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
+use crate::kernel::NodeId;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::task_waker::WorldId;
 use crate::kernel::triggers::{Arming, Fired, Rarities, Source, fault_site};
-use crate::kernel::{Down, NodeId};
 use crate::net::Partition;
-use crate::net::config::latency::Nanos;
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
 use crate::random::setup_sites::EVENT_FAULTS;
 use crate::scenario::cluster::Cluster;
+use crate::scenario::faults::apply::{Fault, apply};
 use crate::scenario::faults::attrition::{Attrition, Limits};
 use crate::scenario::faults::decider::Decider;
 use crate::scenario::race::{Either, race};
@@ -113,25 +113,21 @@ impl EventFaults {
             return None;
         }
         match family {
-            FaultFamily::Partition => self.partition(&draw, fired),
+            FaultFamily::Partition => self.partition(&draw, fired).await,
             _ => self.crash_or_pause(&draw, fired.node, family == FaultFamily::Pause).await,
         }
     }
 
-    fn partition(&self, draw: &Decider<'_>, Fired { node, peer, .. }: Fired) -> Option<()> {
-        let world = draw.cluster().world()?;
+    async fn partition(&self, draw: &Decider<'_>, Fired { node, peer, .. }: Fired) -> Option<()> {
         let partition = match (draw.index(if peer.is_some() { 4 } else { 3 })?, peer) {
             (0, _) => Partition::Isolate(node),
             (1, _) => Partition::SendFrom(node),
             (2, _) | (_, None) => Partition::ReceiveTo(node),
             (_, Some(peer)) => Partition::Pair(node, peer),
         };
-        let nanos = Nanos::new(&(Duration::ZERO..draw.duration(&PARTITION)?)).end;
-        self.note_fault(&world, node);
-        let core = &mut *world.shared.core.borrow_mut();
-        let links = core.network.links_of(&partition);
-        core.network.partition_for(&mut core.kernel, links, nanos);
-        Some(())
+        let time = draw.duration(&PARTITION)?;
+        self.note_fault(&draw.cluster().world()?, node);
+        apply(draw.cluster(), Fault::Partition(&partition, Some(time))).await.map(drop)
     }
 
     async fn crash_or_pause(&self, draw: &Decider<'_>, node: NodeId, is_pause: bool) -> Option<()> {
@@ -143,19 +139,12 @@ impl EventFaults {
             false if attrition.recovery == Attrition::default().recovery => &RECOVERY,
             false => &attrition.recovery,
         })?;
-        for index in &victims {
-            if is_pause {
-                cluster.world()?.pause(cluster.node(*index));
-            } else {
-                cluster.take_down(*index, Down::Crash);
-            }
-        }
+        let undo =
+            apply(cluster, if is_pause { Fault::Pause(&victims) } else { Fault::Crash(&victims, None) })
+                .await?;
         self.note_fault(&cluster.world()?, node);
         if cluster.faults_go_on_after(away).await {
-            for index in victims {
-                cluster.world()?.resume(cluster.node(index));
-                cluster.bring_up(index);
-            }
+            undo.restore(cluster)?;
         }
         Some(())
     }

@@ -1,6 +1,7 @@
 //! The faults of a run. [`chaos`] has those that a test allows, and [`plan`] decides those of one run. Each file in
-//! [`strategies`] is one way to choose their targets and their times.
+//! [`strategies`] is one way to choose their targets and their times, and [`apply`] makes them happen.
 
+mod apply;
 pub(crate) mod attrition;
 pub(crate) mod chaos;
 mod decider;

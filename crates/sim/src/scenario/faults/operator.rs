@@ -9,6 +9,7 @@ use crate::kernel::fault_arrivals::Spared;
 use crate::kernel::fault_log::FaultFamily;
 use crate::random::choice::{Chance, ChoiceFamily};
 use crate::scenario::cluster::Cluster;
+use crate::scenario::faults::apply::{Fault, apply};
 use crate::scenario::faults::chaos::Chaos;
 use crate::scenario::faults::decider::Decider;
 use crate::scenario::supervisor::Supervisor;
@@ -88,10 +89,11 @@ impl Operator {
 
     /// Takes the member down. It keeps its page cache.
     pub(super) async fn stop(&self, member: usize, stop: Stop) -> Option<()> {
-        match stop {
-            Stop::Shutdown => self.cluster.shut_down(&[member], GRACE).await,
-            Stop::Kill => self.cluster.end_process(member, Some(FaultFamily::Crash)),
-        }
+        let fault = match stop {
+            Stop::Shutdown => Fault::ShutDown(&[member], GRACE),
+            Stop::Kill => Fault::Kill(member),
+        };
+        apply(&self.cluster, fault).await?;
         (!self.cluster.is_up(member)).then_some(())
     }
 

@@ -6,14 +6,14 @@ use std::time::Duration;
 use samestep_provider_traits::workload::Role;
 
 use crate::disk::CrashKind::{self, Clean, LosesAll, Mixed, Torn};
+use crate::kernel::NodeId;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::triggers::{Fired, Risk, Source};
-use crate::kernel::{Down, NodeId};
 use crate::net::Partition;
 use crate::scenario::cluster::Cluster;
+use crate::scenario::faults::apply::{Fault, Undo, apply};
 use crate::scenario::faults::attrition::{Attrition, Limits};
 use crate::scenario::faults::decider::Decider;
-use crate::world::enter;
 
 /// The outages that a test allows.
 #[derive(Clone, Debug)]
@@ -69,11 +69,8 @@ impl Outages {
             }
             Kind::LongPause if self.limits.victims(cluster, first, true).is_none() => Some(()),
             Kind::LongPause => {
-                let (node, time) = (cluster.node(first), decider.within(&long)?);
-                cluster.world()?.pause(node);
-                cluster.faults_go_on_after(time).await.then_some(())?;
-                cluster.world()?.resume(node);
-                Some(())
+                let time = decider.within(&long)?;
+                apply(cluster, Fault::Pause(&[first])).await?.after(cluster, time).await
             }
         }
     }
@@ -90,13 +87,9 @@ impl Outages {
         if servers.is_empty() || cluster.refuses_faults() {
             return Some(());
         }
-        let (node, time) =
-            (cluster.node(focus(decider, &servers, fired)?), decider.within(&self.long_time())?.min(limit));
-        enter(cluster.world()?.shared.id, |core| {
-            let until = core.kernel.now.after(time);
-            core.disks.hang(&mut core.kernel, node, until);
-        });
-        cluster.faults_go_on_after(time).await.then_some(())
+        let index = focus(decider, &servers, fired)?;
+        let time = decider.within(&self.long_time())?.min(limit);
+        apply(cluster, Fault::HangDisk(index, time)).await?.after(cluster, time).await
     }
 
     /// Crashes a server, unless the test forbids that now, and returns when it has booted again.
@@ -110,17 +103,15 @@ impl Outages {
         let beyond_minority =
             || (!keeps_majority && self.limits.allows_outage(cluster, index)).then(|| vec![index]);
         let victims = self.limits.victims(cluster, index, false).or_else(beyond_minority)?;
-        victims.iter().try_for_each(|index| self.take_down(decider, *index))?;
-        cluster.faults_go_on_after(self.short_downtime().start).await.then_some(())?;
-        for index in victims {
-            cluster.bring_up(index);
-        }
-        Some(())
+        self.take_down(decider, victims).await?.after(cluster, self.short_downtime().start).await
     }
 
-    /// Crashes a server. By default, that kills only its process.
-    pub(super) fn take_down(&self, decider: &Decider<'_>, index: usize) -> Option<()> {
-        self.crash_one(decider, &[Clean, LosesAll, LosesAll, Mixed], index)
+    /// Crashes servers. By default, that kills only their processes.
+    pub(super) async fn take_down(&self, decider: &Decider<'_>, servers: Vec<usize>) -> Option<Undo> {
+        for index in &servers {
+            self.crash_one(decider, &[Clean, LosesAll, LosesAll, Mixed], *index).await?;
+        }
+        Some(Undo::Boot(servers))
     }
 
     pub(super) async fn cut_all_power(&self, decider: &Decider<'_>, fired: Option<Fired>) -> Option<()> {
@@ -168,27 +159,21 @@ impl Outages {
         let cluster = decider.cluster();
         let mut boots = Vec::new();
         for index in servers.iter().copied().filter(|index| self.limits.allows_outage(cluster, *index)) {
-            self.crash_one(decider, kinds, index)?;
-            boots.push((decider.duration(downtime)?, index));
+            let undo = self.crash_one(decider, kinds, index).await?;
+            boots.push((decider.duration(downtime)?, index, undo));
         }
-        boots.sort_unstable();
+        boots.sort_by_key(|(after, index, _)| (*after, *index));
         let mut waited = Duration::ZERO;
-        for (after, index) in boots {
-            cluster.faults_go_on_after(after - waited).await.then_some(())?;
-            cluster.bring_up(index);
+        for (after, _, undo) in boots {
+            undo.after(cluster, after - waited).await?;
             waited = after;
         }
         Some(())
     }
 
-    fn crash_one(&self, decider: &Decider<'_>, kinds: &[CrashKind], index: usize) -> Option<()> {
-        let cluster = decider.cluster();
-        if !self.has_given_disks {
-            let kind = kinds[decider.index(kinds.len())?];
-            cluster.world()?.shared.core.borrow_mut().disks.set_next_crash(cluster.node(index), kind);
-        }
-        cluster.take_down(index, Down::Crash);
-        Some(())
+    async fn crash_one(&self, decider: &Decider<'_>, kinds: &[CrashKind], index: usize) -> Option<Undo> {
+        let kind = if self.has_given_disks { None } else { Some(kinds[decider.index(kinds.len())?]) };
+        apply(decider.cluster(), Fault::Crash(&[index], kind)).await
     }
 
     /// Shuts down and boots each server in turn.
@@ -198,9 +183,7 @@ impl Outages {
         let downtime = decider.duration(&self.short_downtime())?;
         let gap = decider.duration(&(self.duration / 1_000..self.duration / 8))?;
         for index in servers.iter().copied().filter(|index| self.limits.allows_outage(cluster, *index)) {
-            cluster.shut_down(&[index], grace).await;
-            cluster.faults_go_on_after(downtime).await.then_some(())?;
-            cluster.bring_up(index);
+            apply(cluster, Fault::ShutDown(&[index], grace)).await?.after(cluster, downtime).await?;
             cluster.faults_go_on_after(gap).await.then_some(())?;
         }
         Some(())
@@ -244,17 +227,7 @@ async fn partition(decider: &Decider<'_>, indices: &[usize], time: Duration) -> 
         4 => [Partition::SendFrom(side[0]), Partition::ReceiveTo(side[0])][decider.index(2)?].clone(),
         _ => Partition::Side(side),
     };
-    {
-        let world = cluster.world()?;
-        let core = &mut *world.shared.core.borrow_mut();
-        let links = core.network.links_of(&partition);
-        core.network.partition_for(
-            &mut core.kernel,
-            links,
-            u64::try_from(time.as_nanos()).unwrap_or(u64::MAX),
-        );
-    }
-    cluster.faults_go_on_after(time).await.then_some(())
+    apply(cluster, Fault::Partition(&partition, Some(time))).await?.after(cluster, time).await
 }
 
 pub(super) fn nodes_with(cluster: &Cluster, role: Role) -> Vec<NodeId> {

@@ -12,8 +12,9 @@ use super::aim::{Moment, Targets};
 use super::pace::Pace;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::FaultFamily;
-use crate::net::{Partition, PartitionId};
+use crate::net::Partition;
 use crate::random::choice::Chance;
+use crate::scenario::faults::apply::{Fault, Undo, apply};
 use crate::scenario::faults::decider::Decider;
 use crate::scenario::faults::driver::{Driver, Site};
 use crate::scenario::faults::outage::{Outages, nodes_with};
@@ -46,9 +47,7 @@ struct Style {
 /// A server that is out.
 struct Absence {
     index: usize,
-    partition: Option<PartitionId>,
-    /// The servers that are paused or down.
-    stopped: Vec<usize>,
+    undo: Undo,
 }
 
 /// The faults of one step.
@@ -97,9 +96,11 @@ impl Driver {
             if (absences.len() == style.width || step.is_none())
                 && let Some(absence) = absences.pop_front()
             {
-                self.end_absence(&absence)?;
+                absence.undo.restore(&self.cluster)?;
             }
-            absences.extend(step.and_then(|step| self.take_out(chain, &decider, &step)));
+            if let Some(step) = step {
+                absences.extend(self.take_out(chain, &decider, &step).await);
+            }
         }
         Some(())
     }
@@ -152,7 +153,7 @@ impl Driver {
     }
 
     /// Returns `None` if the server cannot be hit now.
-    fn take_out(&self, chain: &Chain, decider: &Decider<'_>, step: &Step) -> Option<Absence> {
+    async fn take_out(&self, chain: &Chain, decider: &Decider<'_>, step: &Step) -> Option<Absence> {
         let cluster = Some(&self.cluster).filter(|cluster| !cluster.refuses_faults())?;
         let (index, is_pause) = (step.next, step.way == FaultFamily::Pause);
         if step.way == FaultFamily::Partition {
@@ -162,28 +163,15 @@ impl Driver {
             let hits_clients = decider.happens(Chance::one_in(1, 6))?;
             let partition =
                 if hits_clients { Partition::Isolate(node) } else { Partition::Between(vec![node], others) };
-            let partition = Some(cluster.world()?.network().partition(&partition));
-            return Some(Absence { index, partition, stopped: Vec::new() });
+            return Some(Absence { index, undo: apply(cluster, Fault::Partition(&partition, None)).await? });
         }
-        let stopped = chain.outages.limits.victims(cluster, index, is_pause)?;
-        for index in &stopped {
-            if is_pause {
-                cluster.world()?.pause(cluster.node(*index));
-            } else {
-                chain.outages.take_down(decider, *index)?;
-            }
-        }
-        Some(Absence { index, partition: None, stopped })
-    }
-
-    fn end_absence(&self, absence: &Absence) -> Option<()> {
-        let world = self.cluster.world()?;
-        absence.partition.inspect(|id| world.network().heal(*id));
-        for index in &absence.stopped {
-            world.resume(self.cluster.node(*index));
-            self.cluster.bring_up(*index);
-        }
-        Some(())
+        let victims = chain.outages.limits.victims(cluster, index, is_pause)?;
+        let undo = if is_pause {
+            apply(cluster, Fault::Pause(&victims)).await?
+        } else {
+            chain.outages.take_down(decider, victims).await?
+        };
+        Some(Absence { index, undo })
     }
 }
 

@@ -9,11 +9,12 @@ use samestep_provider_traits::workload::Role;
 use samestep_provider_traits::{JoinHandle, TimeProvider};
 
 use crate::disk::CrashKind;
-use crate::kernel::{Down, NodeId};
+use crate::kernel::NodeId;
 use crate::providers::SimTimeProvider;
 use crate::random::choice::{ChoiceFamily, Choices, Tape, branch_key};
 use crate::random::setup_sites::{CRASH_CALL, CRASH_KIND, key};
 use crate::scenario::cluster::Cluster;
+use crate::scenario::faults::apply::{Fault, apply};
 use crate::world::{SimJoinHandle, SimWorld, enter};
 
 /// A crash of a server at one of its disk calls.
@@ -77,19 +78,12 @@ impl CrashPoint {
     }
 
     async fn crash(self, cluster: &Cluster, nodes: &[NodeId]) {
-        let Some(world) = cluster.world() else { return };
+        let Some(time) = cluster.world().as_ref().map(SimTimeProvider::new) else { return };
         let kind = usize::try_from(self.kind).ok().and_then(|kind| KINDS.get(kind)).unwrap_or(&KINDS[0]);
         let indices: Vec<usize> = nodes.iter().filter_map(|node| cluster.index_of_node(*node)).collect();
-        for index in &indices {
-            world.shared.core.borrow_mut().disks.set_next_crash(cluster.node(*index), *kind);
-            cluster.take_down(*index, Down::Crash);
-        }
-        let time = SimTimeProvider::new(&world);
-        drop(world);
+        let Some(undo) = apply(cluster, Fault::Crash(&indices, Some(*kind))).await else { return };
         time.sleep(DOWN_TIME).await;
-        for index in indices {
-            cluster.bring_up(index);
-        }
+        undo.now(cluster);
         time.sleep(RECOVERY_TIME).await;
     }
 }

@@ -8,11 +8,12 @@ use std::time::Duration;
 use samestep_provider_traits::TimeProvider;
 
 use crate::disk::Disks;
+use crate::kernel::NodeId;
 use crate::kernel::fault_log::incident::Happened;
 use crate::kernel::time::SimTime;
-use crate::kernel::{Down, NodeId};
 use crate::providers::SimTimeProvider;
 use crate::random::choice::Chance;
+use crate::scenario::faults::apply::{Fault, apply};
 use crate::scenario::faults::operator::{Operator, POLL_TIME, Stop};
 use crate::scenario::race::race;
 use crate::scenario::supervisor::operations::DiskFailure;
@@ -99,7 +100,7 @@ impl Operator {
             }
             (DiskFailure::Lost, _) => {
                 self.with_disks(|disks| disks.prepare_loss(node))?;
-                self.cluster.take_down(member, Down::CrashAndWipe);
+                apply(&self.cluster, Fault::Wipe(&[member])).await?;
             }
             (_, restart) => {
                 if let Some((stop, _)) = restart {
