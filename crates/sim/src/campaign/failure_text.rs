@@ -9,6 +9,7 @@ use crate::campaign::search::branches::Reach;
 use crate::campaign::verdict::Verdict;
 use crate::campaign::{CAUSES_SHOWN_MAX, CampaignReport, FailedRun};
 use crate::failure::escaped;
+use crate::failure::rank::Rank;
 use crate::report::FailureDirectory;
 use crate::run::request::Scenario;
 use crate::scenario::faults::strategies::crash_point::KINDS;
@@ -27,7 +28,7 @@ pub(crate) fn failure_text(
     let mut output = format!("{name}: {failed} of {runs} runs failed\n");
     let (first, repeated): (Vec<&FailedRun>, Vec<_>) = report.failed.iter().partition(|run| run.is_first);
     let (first_start, ordinary): (Vec<&FailedRun>, Vec<_>) =
-        first.iter().partition(|run| run.has_first_start_crash);
+        first.iter().partition(|run| run.rank == Rank::FirstStart);
     let (mut shown, mut listed) = (Vec::new(), Vec::new());
     for (group, heading) in [(ordinary, ""), (first_start, FIRST_START_HEADING)] {
         if !group.is_empty() {

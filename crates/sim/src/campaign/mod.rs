@@ -31,6 +31,7 @@ use crate::campaign::search::work::WorkSummary;
 use crate::campaign::shrink::Shrunk;
 use crate::campaign::verdict::KnownCause;
 use crate::failure::Failure;
+use crate::failure::rank::Rank;
 use crate::kernel::fault_log::FaultFamily;
 use crate::scenario::supervisor::evidence::Evidence;
 
@@ -139,7 +140,6 @@ pub(crate) struct SeedReport {
 
 /// A run that failed.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub(crate) struct FailedRun {
     pub(crate) seed: u64,
     pub(crate) failures: Vec<Failure>,
@@ -153,12 +153,10 @@ pub(crate) struct FailedRun {
     inputs: Inputs,
     /// See [`Outcome::cause`].
     pub(crate) cause: String,
-    /// Whether this run represents its cause in the report. That is the first run with the cause that has no crash in a
-    /// first start, or else the first of all.
+    /// Whether this run represents its cause in the report. That is the first one of the best rank.
     pub(crate) is_first: bool,
-    /// Whether a server crashed in its first start. After shrinking, this describes the shrunk run.
-    pub(crate) has_first_start_crash: bool,
-    pub(crate) has_majority_lost_power: bool,
+    /// After shrinking, that of the shrunk run.
+    pub(crate) rank: Rank,
     /// See [`Replay::without_faults`].
     is_without_faults: bool,
 }

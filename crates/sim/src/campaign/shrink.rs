@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use crate::campaign::run_twice::run_twice;
 use crate::failure::Failure;
 use crate::failure::cause::DIVERGENCE;
+use crate::failure::rank::Rank;
 use crate::random::choice::{ChoiceFamily, ChoiceKey, SECTION_DECISIONS, Tape};
 use crate::random::settings::is_setting;
 use crate::random::stream::Stream;
@@ -28,8 +29,7 @@ pub(crate) struct Shrunk {
     pub(crate) hash: u64,
     /// The failures of the shrunk run.
     pub(crate) failures: Vec<Failure>,
-    pub(crate) has_first_start_crash: bool,
-    pub(crate) has_majority_lost_power: bool,
+    pub(crate) rank: Rank,
     /// Number of decisions before shrinking.
     pub(crate) choices_before: usize,
     /// Number of runs that were made.
@@ -169,18 +169,8 @@ pub(crate) fn shrink(
     {}
     let is_cut_short = search.is_over();
     let Search { seed, runs, best, .. } = search;
-    let RunReport { tape, hash, failures, has_first_start_crash, has_majority_lost_power, .. } = best?;
-    Some(Shrunk {
-        seed,
-        tape,
-        hash,
-        failures,
-        has_first_start_crash,
-        has_majority_lost_power,
-        choices_before,
-        runs,
-        is_cut_short,
-    })
+    let RunReport { tape, hash, failures, rank, .. } = best?;
+    Some(Shrunk { seed, tape, hash, failures, rank, choices_before, runs, is_cut_short })
 }
 
 struct Search<'a> {

@@ -12,6 +12,7 @@ use crate::failure::Failure;
 use crate::failure::diagnostics::Diagnostics;
 use crate::failure::panic_hook::panic_message;
 use crate::failure::panic_hook::{quiet, take_location};
+use crate::failure::rank::Rank;
 use crate::failure::record::Record;
 use crate::failure::stuck::Watched;
 use crate::kernel::coverage::Coverage;
@@ -75,10 +76,7 @@ pub(crate) struct RunReport {
     pub(crate) disks: Vec<DiskImage>,
     /// `None` if the run ended before its faults were healed, or before its clients ended if it has no faults.
     pub(crate) work: Option<Work>,
-    /// See [`Progress::has_first_start_crash`](crate::kernel::progress::Progress::has_first_start_crash).
-    pub(crate) has_first_start_crash: bool,
-    /// See [`Progress::has_majority_lost_power`](crate::kernel::progress::Progress::has_majority_lost_power).
-    pub(crate) has_majority_lost_power: bool,
+    pub(crate) rank: Rank,
     /// Whether the run ended before its system was ready.
     pub(crate) is_in_setup: bool,
     /// Whether the test sent a signal.
@@ -301,8 +299,13 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
         has_programs: core.programs.has_hosts(),
         disks,
         work: core.kernel.progress.measured.clone(),
-        has_first_start_crash: core.kernel.progress.has_first_start_crash,
-        has_majority_lost_power: core.kernel.progress.has_majority_lost_power(),
+        rank: if core.kernel.progress.has_first_start_crash {
+            Rank::FirstStart
+        } else if core.kernel.progress.has_majority_lost_power() {
+            Rank::Blackout
+        } else {
+            Rank::Ordinary
+        },
         is_in_setup: core.kernel.progress.is_in_setup,
         has_signals: !core.programs.signalled.is_empty(),
         tape: core.kernel.choices.used_tape(),

@@ -13,6 +13,7 @@ use crate::assertions::{Checks, InvariantView, Invariants, Scope, disable_buggif
 use crate::disk::{CrashConfiguration, DiskFaultRates, DiskModel, StorageConfiguration};
 use crate::failure::Failure;
 use crate::failure::panic_hook::quiet;
+use crate::failure::rank::Rank;
 use crate::failure::record::Record;
 use crate::kernel::triggers::Rarities;
 use crate::providers::SimTimeProvider;
@@ -36,6 +37,7 @@ use crate::scenario::faults::strategies::crash_point::{CrashPoint, RECOVERY_TIME
 use crate::scenario::race::{Either, race};
 use crate::scenario::services::Defect;
 use crate::scenario::setup;
+use crate::scenario::supervisor::summary::Summary;
 use crate::scenario::supervisor::{Supervisor, Uptimes};
 use crate::scenario::version::Version;
 use crate::scenario::{Auditor, EndCheck, EndRule, Injector, Name, Test};
@@ -143,7 +145,7 @@ pub(crate) fn run_inspected(
     drop(scope);
     let caveat = caveat(&report, version, date, fixed_date);
     let mut outcome =
-        Outcome { caveat, has_plans, summary, ..finish(report, checks, config, &course, watch) };
+        Outcome { caveat, has_plans, ..finish(report, checks, config, &course, watch, summary) };
     if course.request.borrow().keeps_tape {
         outcome.report.tape.extend(chosen_settings);
     }
@@ -287,6 +289,7 @@ fn finish(
     config: u64,
     course: &Course,
     watch: Watch,
+    summary: Option<Summary>,
 ) -> Outcome {
     let checks =
         Rc::into_inner(checks).expect("the checks must have no other owner after the run").into_inner();
@@ -297,9 +300,16 @@ fn finish(
         // No tape has the decisions of a shared start.
         report.tape.clear();
     }
-    // A crash point and a plan of faults are crashes that the test has asked for.
-    report.has_first_start_crash &=
-        crash_point.call == 0 && chaos.as_ref().is_some_and(Chaos::hits_first_start);
+    let is_asked_for = match report.rank {
+        Rank::Ordinary => false,
+        // A Rust test chooses its preset, and a Compose file has blackouts by default.
+        Rank::Blackout => summary.is_none(),
+        // That holds for a crash point and for a plan of faults.
+        Rank::FirstStart => crash_point.call > 0 || !chaos.as_ref().is_some_and(Chaos::hits_first_start),
+    };
+    if is_asked_for {
+        report.rank = Rank::Ordinary;
+    }
     let Watch { nodes, dump, state, .. } = watch;
     Outcome {
         families_on: families_on.clone(),
@@ -307,6 +317,7 @@ fn finish(
         length: *length,
         nodes,
         dump,
+        summary,
         states: state.get_all_states(),
         ..Outcome::new(report, checks, config)
     }

@@ -14,6 +14,7 @@ use crate::campaign::shrink::DEFAULTED;
 use crate::failure::Failure;
 use crate::failure::diagnostics::Diagnostics;
 use crate::failure::known::Known;
+use crate::failure::rank::Rank;
 use crate::kernel::coverage::Coverage;
 use crate::kernel::fault_log::{FaultFamily, FaultLog};
 use crate::kernel::progress::Work;
@@ -75,7 +76,7 @@ pub(super) struct Results {
     has_torn_page: bool,
     has_programs: bool,
     work: Option<Work>,
-    has_majority_lost_power: bool,
+    rank: Rank,
     is_in_setup: bool,
     has_signals: bool,
     tape: Entries,
@@ -181,7 +182,7 @@ impl Results {
             has_torn_page: outcome.report.has_torn_page,
             has_programs: outcome.report.has_programs,
             work: outcome.report.work,
-            has_majority_lost_power: outcome.report.has_majority_lost_power,
+            rank: outcome.report.rank,
             is_in_setup: outcome.report.is_in_setup,
             has_signals: outcome.report.has_signals,
             tape: entries(&outcome.report.tape),
@@ -228,8 +229,7 @@ impl Results {
             has_programs: self.has_programs,
             disks: Vec::new(),
             work: self.work,
-            has_first_start_crash: false,
-            has_majority_lost_power: self.has_majority_lost_power,
+            rank: self.rank,
             is_in_setup: self.is_in_setup,
             has_signals: self.has_signals,
             tape: tape(self.tape),

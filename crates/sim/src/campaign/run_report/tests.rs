@@ -12,6 +12,7 @@ use crate::campaign::environment::{Environment, TestName};
 use crate::campaign::replay_line::Replay;
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::shrink::Shrunk;
+use crate::failure::rank::Rank;
 use crate::kernel::trace::Keep;
 use crate::random::choice::Tape;
 use crate::run::request::{Request, Scenario};
@@ -53,8 +54,7 @@ fn requests(
     let scenario = test_scenario(&define);
     let outcome = scenario.run(&Request::of_seed(7));
     let run = FailedRun {
-        has_first_start_crash: false,
-        has_majority_lost_power: false,
+        rank: Rank::Ordinary,
         seed: 7,
         shrunk: None,
         replay: Replay { config: Some(outcome.config), ..Replay::of_seed(7) },
@@ -104,8 +104,7 @@ fn expensive_runs_get_few_runs_on_ext4() {
     for (sleeps, has_executable, expected) in [(1, false, 48), (1, true, 6), (40_000, false, 2)] {
         let requests = requests(sleeps, has_executable, |scenario, run| {
             let shrunk = Shrunk {
-                has_first_start_crash: false,
-                has_majority_lost_power: false,
+                rank: Rank::Ordinary,
                 seed: run.seed,
                 tape: Tape::new(),
                 hash: run.hash,

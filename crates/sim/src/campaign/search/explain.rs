@@ -1,6 +1,6 @@
 //! Handles a failed run: reports it, saves it, and shrinks it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,65 +9,70 @@ use crate::campaign::replay_line::regressions::{self, RegressionsError};
 use crate::campaign::search::Campaign;
 use crate::campaign::shrink::{Limits, Shrunk, shrink_best};
 use crate::campaign::{CAUSES_SHOWN_MAX, FailedRun};
+use crate::failure::rank::Rank;
 use crate::run::request::Request;
 
-/// The causes of the failures so far.
-///
-/// Many stores do not survive a crash in their first start. That failure is common and seldom matters. So it waits
-/// until the search is over, and another run with the same cause replaces it.
-///
-/// A cluster that does not sync loses data by design if most of its servers lose power. A bug has the same message. So
-/// in the search of a Compose file, a run without such a power cut replaces one that needs it.
+/// The causes of the failures so far. A run of a better [`Rank`] replaces the one that represents its cause.
 #[derive(Debug, Default)]
 pub(super) struct Causes {
-    /// The causes of runs without a crash in a first start.
-    ordinary: BTreeSet<String>,
-    /// The first runs of the other causes: their indices among the failed runs, and whether they came from the user.
+    /// The run that represents each: its index among the failed runs, and whether it was explained.
+    shown: BTreeMap<String, (usize, bool)>,
+    /// Number of causes that have a run without a crash in a first start.
+    ordinary: usize,
+    /// The runs with such a crash wait until the search is over: their indices, and whether they came from the user.
     first_start: Vec<(usize, bool)>,
-    /// The causes whose shown run needs such a power cut, with its index among the failed runs.
-    after_power_cuts: BTreeMap<String, usize>,
     /// Time spent on shrinking so far.
     shrinking: Duration,
 }
 
 impl Causes {
-    pub(super) fn has_ordinary(&self) -> bool {
-        !self.ordinary.is_empty()
+    pub(super) const fn has_ordinary(&self) -> bool {
+        self.ordinary > 0
     }
 }
 
 impl Campaign<'_> {
     /// Adds a failed run to the report. `is_saved` says whether its replay line came from the user.
     pub(super) fn take_failure(&mut self, mut run: FailedRun, is_saved: bool) {
-        let count = self.report.causes.entry(run.cause.clone()).or_default();
-        *count += 1;
-        if run.has_first_start_crash {
-            run.is_first = *count == 1;
-            if run.is_first {
-                self.causes.first_start.push((self.report.failed.len(), is_saved));
-            }
-            if run.is_first && self.causes.first_start.len() <= CAUSES_SHOWN_MAX {
-                self.announce(&run);
-            }
-        } else if !run.has_majority_lost_power
-            && let Some(index) = self.causes.after_power_cuts.remove(&run.cause)
-        {
-            run.is_first = true;
-            self.explain(&mut run, is_saved);
-            std::mem::swap(&mut run, &mut self.report.failed[index]);
-            run.is_first = false;
-        } else {
-            run.is_first = self.causes.ordinary.insert(run.cause.clone());
-            if run.is_first && self.causes.ordinary.len() <= CAUSES_SHOWN_MAX {
-                self.announce(&run);
-                self.explain(&mut run, is_saved);
-                if run.has_majority_lost_power && self.report.is_compose() {
-                    self.causes.after_power_cuts.insert(run.cause.clone(), self.report.failed.len());
+        *self.report.causes.entry(run.cause.clone()).or_default() += 1;
+        let shown = self.causes.shown.get(&run.cause).copied();
+        run.is_first = shown.is_none_or(|(index, _)| run.rank < self.report.failed[index].rank);
+        match shown {
+            _ if !run.is_first => {}
+            // The cause keeps its position in the report.
+            Some((index, is_explained)) if self.report.failed[index].rank != Rank::FirstStart => {
+                if is_explained {
+                    self.explain(&mut run, is_saved);
                 }
+                std::mem::swap(&mut run, &mut self.report.failed[index]);
+                run.is_first = false;
             }
+            _ => self.show(&mut run, is_saved),
         }
         if run.is_first || self.plan.lists_runs || self.report.failed.len() < FAILED_RUNS_KEPT {
             self.report.failed.push(run);
+        }
+    }
+
+    /// Lets `run`, which is the next of the failed runs, represent its cause.
+    fn show(&mut self, run: &mut FailedRun, is_saved: bool) {
+        let (index, waits) = (self.report.failed.len(), run.rank == Rank::FirstStart);
+        let position = if waits {
+            self.causes.first_start.push((index, is_saved));
+            self.causes.first_start.len()
+        } else {
+            self.causes.ordinary += 1;
+            self.causes.ordinary
+        };
+        if position <= CAUSES_SHOWN_MAX {
+            self.announce(run);
+        }
+        let is_explained = position <= CAUSES_SHOWN_MAX && !waits;
+        if is_explained {
+            self.explain(run, is_saved);
+        }
+        if let Some((replaced, _)) = self.causes.shown.insert(run.cause.clone(), (index, is_explained)) {
+            self.report.failed[replaced].is_first = false;
         }
     }
 
@@ -77,7 +82,6 @@ impl Campaign<'_> {
         let mut explained = 0;
         for (index, is_saved) in std::mem::take(&mut self.causes.first_start) {
             let run = &mut failed[index];
-            run.is_first = !self.causes.ordinary.contains(&run.cause);
             // Callers of `CheckReport::replays` expect that the first line of each cause is shrunk.
             if (run.is_first || self.plan.lists_runs) && explained < CAUSES_SHOWN_MAX {
                 explained += 1;
@@ -91,7 +95,7 @@ impl Campaign<'_> {
     fn announce(&self, run: &FailedRun) {
         let Some(test) = &self.plan.announces_as else { return };
         let what_failed = &run.failures[0];
-        let after = if run.has_first_start_crash { " after a crash in a first start" } else { "" };
+        let after = if run.rank == Rank::FirstStart { " after a crash in a first start" } else { "" };
         // The command has a short report. Its line is in the regression file.
         let command = if test.is_command() {
             String::new()
@@ -116,8 +120,7 @@ impl Campaign<'_> {
         };
         run.replay.seed = shrunk.seed;
         run.replay.tape = run.replay.outline().join(Some(shrunk.tape.clone()));
-        run.has_first_start_crash = shrunk.has_first_start_crash;
-        run.has_majority_lost_power = shrunk.has_majority_lost_power;
+        run.rank = shrunk.rank;
         run.hash = shrunk.hash;
         if let (Some(path), Some(failure)) = (added, shrunk.failures.first())
             && run.replay != first
@@ -138,8 +141,8 @@ impl Campaign<'_> {
         let scenario = |request: &Request| {
             // The shrunk line has the configuration of this one, so all runs must have its version of the search.
             let mut outcome = inner.run(&Request { config: replay.config, outline, ..request.clone() });
-            // An ordinary failure must not shrink to one that users may dismiss.
-            if outcome.report.has_first_start_crash && !run.has_first_start_crash {
+            // A failure must not shrink to one that users may dismiss.
+            if outcome.report.rank > run.rank {
                 outcome.report.failures.clear();
             }
             outcome

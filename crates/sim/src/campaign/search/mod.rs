@@ -381,8 +381,7 @@ impl Campaign<'_> {
             inputs,
             cause,
             is_first: false,
-            has_first_start_crash: report.has_first_start_crash,
-            has_majority_lost_power: report.has_majority_lost_power,
+            rank: report.rank,
         };
         self.take_failure(run, is_saved);
         if self.plan.stops_at_first_failure { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
