@@ -7,10 +7,11 @@ use std::time::Duration;
 use crate::failure::known::Known;
 use crate::kernel::NodeId;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Diagnostics {
     /// The first message of each warning, by its cause.
     pub(crate) warnings: BTreeMap<String, String>,
+    #[serde(skip)]
     pub(crate) known: Known,
     /// The last error that each node handled itself.
     pub(crate) last_errors: BTreeMap<NodeId, String>,

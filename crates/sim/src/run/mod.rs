@@ -47,7 +47,7 @@ pub(crate) struct RunPlan {
 }
 
 /// The result of a run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub(crate) struct RunReport {
     pub(crate) seed: u64,
@@ -57,6 +57,7 @@ pub(crate) struct RunReport {
     pub(crate) polls: u64,
     pub(crate) ended_at: SimTime,
     /// The failures, in the order in which they were detected. Empty if the run passed.
+    #[serde(skip)]
     pub(crate) failures: Vec<Failure>,
     /// The cause of the first failure, if its reporter has named one.
     pub(crate) cause: Option<String>,
@@ -73,6 +74,7 @@ pub(crate) struct RunReport {
     /// Whether samestep-guest has run a program.
     pub(crate) has_programs: bool,
     /// The files of each node at the end. Empty unless they were kept.
+    #[serde(skip)]
     pub(crate) disks: Vec<DiskImage>,
     /// `None` if the run ended before its faults were healed, or before its clients ended if it has no faults.
     pub(crate) work: Option<Work>,
@@ -82,15 +84,21 @@ pub(crate) struct RunReport {
     /// Whether the test sent a signal.
     pub(crate) has_signals: bool,
     /// The decisions that the run used. Empty unless they were kept.
+    #[serde(skip)]
     pub(crate) tape: Tape,
+    #[serde(skip, default = "FaultLog::counting")]
     pub(crate) faults: FaultLog,
     /// The events. Empty unless they were kept.
+    #[serde(skip)]
     pub(crate) trace: Vec<TraceEvent>,
     /// The bytes that events moved. Empty unless they were kept.
+    #[serde(skip)]
     pub(crate) payloads: Payloads,
     /// The source lines where nodes waited. Empty unless they were kept.
+    #[serde(skip)]
     pub(crate) waits: Vec<WaitSite>,
     /// Hashes at intermediate points of the run. `None` unless they were kept.
+    #[serde(skip)]
     pub(crate) checkpoints: Option<TraceCheckpoints>,
 }
 

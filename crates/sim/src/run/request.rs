@@ -117,9 +117,10 @@ impl Request {
 }
 
 /// The result of a run, with its checks and names.
-#[derive(Debug)]
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Outcome {
     pub(crate) report: RunReport,
+    #[serde(skip)]
     pub(crate) checks: Checks,
     /// Hash of the test's configuration, and of the version of the search that made the run.
     pub(crate) config: u64,
@@ -147,7 +148,7 @@ pub(crate) struct Outcome {
 }
 
 /// The way in which an outcome was made.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Source {
     /// The run began at its start, or such a run has confirmed the outcome.
     WholeRun,

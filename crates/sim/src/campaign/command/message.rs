@@ -1,33 +1,20 @@
 //! The messages between a search and its workers. Both sides are forks of one process, so the encoding has no version.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
-use std::sync::Arc;
-use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::assertions::PortableChecks;
 use crate::campaign::shrink::DEFAULTED;
 use crate::failure::Failure;
-use crate::failure::diagnostics::Diagnostics;
-use crate::failure::known::Known;
-use crate::failure::rank::Rank;
-use crate::kernel::coverage::Coverage;
 use crate::kernel::fault_log::{FaultFamily, FaultLog};
-use crate::kernel::progress::Work;
-use crate::kernel::time::SimTime;
-use crate::kernel::trace::{Keep, Payloads};
+use crate::kernel::trace::Keep;
 use crate::random::choice::{ChoiceKey, FAMILIES, Tape};
-use crate::run::RunReport;
 use crate::run::outline::Outline;
 use crate::run::request::{Outcome, Request, Source};
-use crate::scenario::faults::chaos::ChaosKind;
-use crate::scenario::supervisor::evidence::Evidence;
-use crate::scenario::supervisor::summary::Summary;
-use crate::world::nodes::code_sites::{SiteFault, SitesSeen};
+use crate::world::nodes::code_sites::SiteFault;
 
 /// A [`Request`] that a snapshot can serve.
 #[derive(Serialize, Deserialize)]
@@ -53,42 +40,16 @@ pub(super) enum Reply {
     Refusal(String),
 }
 
-/// The parts of an [`Outcome`] that a run without kept events has.
+/// The outcome of a run without kept events. The further fields are its parts whose public types have no encoding.
 #[derive(Serialize, Deserialize)]
-#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub(super) struct Results {
-    seed: u64,
-    hash: u64,
-    events: u64,
-    polls: u64,
-    ended_at: SimTime,
+    outcome: Outcome,
     failures: Vec<PlainFailure>,
-    cause: Option<String>,
-    warnings: BTreeMap<String, String>,
     known: BTreeMap<String, Option<PlainFailure>>,
-    inputs: BTreeMap<String, BTreeSet<u64>>,
-    uncontrolled: BTreeSet<String>,
-    coverage: Coverage,
-    site_counts: SitesSeen,
     site_faults: Vec<(Key, u64, bool)>,
-    decisions: u64,
-    has_ext4: bool,
-    has_torn_page: bool,
-    has_programs: bool,
-    work: Option<Work>,
-    rank: Rank,
-    is_in_setup: bool,
-    has_signals: bool,
     tape: Entries,
     faults: Vec<u64>,
     checks: PortableChecks,
-    config: u64,
-    caveat: Option<String>,
-    families_on: Vec<FaultFamily>,
-    chaos: Option<(ChaosKind, Duration)>,
-    length: Option<Duration>,
-    states: BTreeMap<String, Value>,
-    evidence: Evidence,
 }
 
 /// The message of an error, or the name and the message of a check.
@@ -153,109 +114,37 @@ impl Job {
 
 impl Results {
     pub(super) fn of(outcome: Outcome) -> Option<Self> {
-        let RunReport { diagnostics, mut code_sites, .. } = outcome.report;
-        let known = diagnostics.known.hits.into_iter().map(|(text, failure)| match failure {
+        let report = &outcome.report;
+        let known = report.diagnostics.known.hits.clone().into_iter().map(|(text, failure)| match failure {
             Some(failure) => Some((text, Some(plain(failure)?))),
             None => Some((text, None)),
         });
         Some(Self {
-            seed: outcome.report.seed,
-            hash: outcome.report.hash,
-            events: outcome.report.events,
-            polls: outcome.report.polls,
-            ended_at: outcome.report.ended_at,
-            failures: outcome.report.failures.into_iter().map(plain).collect::<Option<_>>()?,
-            cause: outcome.report.cause,
-            warnings: diagnostics.warnings,
+            failures: report.failures.iter().cloned().map(plain).collect::<Option<_>>()?,
             known: known.collect::<Option<_>>()?,
-            inputs: diagnostics.inputs,
-            uncontrolled: diagnostics.uncontrolled,
-            coverage: outcome.report.coverage,
-            site_faults: code_sites
+            site_faults: report
+                .code_sites
                 .faults
-                .drain(..)
+                .iter()
                 .map(|it| (key(it.key), it.outcome, it.is_race))
                 .collect(),
-            site_counts: code_sites,
-            decisions: outcome.report.decisions,
-            has_ext4: outcome.report.has_ext4,
-            has_torn_page: outcome.report.has_torn_page,
-            has_programs: outcome.report.has_programs,
-            work: outcome.report.work,
-            rank: outcome.report.rank,
-            is_in_setup: outcome.report.is_in_setup,
-            has_signals: outcome.report.has_signals,
-            tape: entries(&outcome.report.tape),
-            faults: FaultFamily::ALL.iter().map(|family| outcome.report.faults.count(*family)).collect(),
+            tape: entries(&report.tape),
+            faults: FaultFamily::ALL.iter().map(|family| report.faults.count(*family)).collect(),
             checks: PortableChecks::of(&outcome.checks),
-            config: outcome.config,
-            caveat: outcome.caveat,
-            families_on: outcome.families_on,
-            chaos: outcome.chaos,
-            length: outcome.length,
-            states: outcome.states,
-            evidence: outcome.summary?.evidence,
+            outcome,
         })
     }
 
-    pub(super) fn into_outcome(self) -> Outcome {
-        let known =
-            Known { hits: self.known.into_iter().map(|(text, it)| (text, it.map(failure))).collect() };
+    pub(super) fn into_outcome(mut self) -> Outcome {
         let fault = |(key, outcome, is_race)| SiteFault { key: choice_key(key), outcome, is_race };
-        let report = RunReport {
-            seed: self.seed,
-            hash: self.hash,
-            events: self.events,
-            polls: self.polls,
-            ended_at: self.ended_at,
-            failures: self.failures.into_iter().map(failure).collect(),
-            cause: self.cause,
-            diagnostics: Diagnostics {
-                warnings: self.warnings,
-                known,
-                inputs: self.inputs,
-                uncontrolled: self.uncontrolled,
-                ..Diagnostics::default()
-            },
-            coverage: self.coverage,
-            code_sites: SitesSeen {
-                faults: self.site_faults.into_iter().map(fault).collect(),
-                ..self.site_counts
-            },
-            decisions: self.decisions,
-            disk_calls: 0,
-            has_ext4: self.has_ext4,
-            has_torn_page: self.has_torn_page,
-            has_programs: self.has_programs,
-            disks: Vec::new(),
-            work: self.work,
-            rank: self.rank,
-            is_in_setup: self.is_in_setup,
-            has_signals: self.has_signals,
-            tape: tape(self.tape),
-            faults: FaultLog::with_counts(&self.faults),
-            trace: Vec::new(),
-            payloads: Payloads::default(),
-            waits: Vec::new(),
-            checkpoints: None,
-        };
-        let summary = Summary {
-            evidence: self.evidence,
-            uptimes: Arc::default(),
-            clients_end: None,
-            needs_reference: false,
-            has_settings: false,
-        };
-        Outcome {
-            caveat: self.caveat,
-            families_on: self.families_on,
-            chaos: self.chaos,
-            length: self.length,
-            states: self.states,
-            summary: Some(summary),
-            source: Source::Snapshot,
-            ..Outcome::new(report, self.checks.into_checks(), self.config)
-        }
+        let report = &mut self.outcome.report;
+        report.failures = self.failures.into_iter().map(failure).collect();
+        report.diagnostics.known.hits =
+            self.known.into_iter().map(|(text, it)| (text, it.map(failure))).collect();
+        report.code_sites.faults = self.site_faults.into_iter().map(fault).collect();
+        report.tape = tape(self.tape);
+        report.faults = FaultLog::with_counts(&self.faults);
+        Outcome { checks: self.checks.into_checks(), source: Source::Snapshot, ..self.outcome }
     }
 }
 

@@ -14,9 +14,10 @@ use crate::kernel::fault_log::incident::Happened;
 use crate::scenario::cluster::MemberPlan;
 use crate::world::WorldState;
 
-#[derive(Debug)]
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Summary {
     pub(crate) evidence: Evidence,
+    #[serde(skip)]
     pub(crate) uptimes: Uptimes,
     /// The time from readiness until the last client had ended. `None` without clients, or if one has not ended.
     pub(crate) clients_end: Option<Duration>,
