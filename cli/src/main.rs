@@ -11,6 +11,7 @@ mod gdb;
 mod replay;
 mod report;
 mod search;
+mod tally;
 mod terminal;
 mod up;
 mod variables;

@@ -7,6 +7,7 @@ use samestep_lane_runner::junit::{self, Case, Outcome};
 use samestep_sim::command::{Cause, ExplainedRun, Findings, Property, PropertyStatus, Verdict};
 use serde_json::{Value, json};
 
+use crate::tally;
 use crate::terminal::{counted, files_text, printable, word};
 
 pub(crate) struct Report<'a> {
@@ -114,6 +115,7 @@ impl<'a> Report<'a> {
             |it: &Property| json!({ "kind": it.kind, "name": it.name, "status": status_name(it.status) });
         let known = self.findings.iter().flat_map(|findings| &findings.known);
         let notes = self.findings.iter().flat_map(|it| it.unused_faults.lines().chain(it.notes.lines()));
+        let counters = self.findings.as_ref().map(|it| it.tally.clone()).unwrap_or_default();
         let report = json!({
             "version": 1,
             "project": self.name,
@@ -126,6 +128,7 @@ impl<'a> Report<'a> {
             "causes": self.causes().map(cause).collect::<Value>(),
             "known": known.map(|(text, it)| json!({ "text": text, "runs": it.runs, "message": it.example })).collect::<Value>(),
             "properties": self.properties().map(property).collect::<Value>(),
+            "strategies": tally::strategies_json(&counters),
             "notes": notes.filter(|line| !line.is_empty()).collect::<Value>(),
         });
         format!("{report:#}\n")

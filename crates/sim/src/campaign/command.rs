@@ -22,6 +22,7 @@ use crate::campaign::replay_line::{Replay, parse_line, regressions};
 use crate::campaign::run_report::{explain, request_with_events};
 use crate::campaign::run_twice::compare_with_repetitions;
 use crate::campaign::search::outlines::{Lengths, OWN_STARTS_FIRST, Obstacle};
+use crate::campaign::search::tally::Tally;
 use crate::campaign::stopwatch::WallTimer;
 use crate::campaign::verdict::{KnownCause, Property, Verdict};
 use crate::campaign::{
@@ -97,6 +98,8 @@ pub struct Findings {
     pub notes: String,
     /// A line with the faults that never took effect, or no text.
     pub unused_faults: String,
+    /// The counters.
+    pub tally: Tally,
 }
 
 /// The failures of a search that have one cause.
@@ -237,6 +240,7 @@ impl Findings {
             properties: report.properties(),
             notes: String::new(),
             unused_faults: String::new(),
+            tally: report.tally.clone(),
         }
     }
 }

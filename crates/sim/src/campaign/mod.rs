@@ -12,7 +12,7 @@ pub(crate) mod progress;
 pub(crate) mod replay_line;
 mod run_report;
 pub(crate) mod run_twice;
-mod search;
+pub(crate) mod search;
 pub(crate) mod shrink;
 pub(crate) mod stopwatch;
 pub(crate) mod verdict;
@@ -27,6 +27,7 @@ use crate::campaign::fresh_process::FreshProcess;
 use crate::campaign::replay_line::Replay;
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::search::branches::Reach;
+use crate::campaign::search::tally::Tally;
 use crate::campaign::search::work::WorkSummary;
 use crate::campaign::shrink::Shrunk;
 use crate::campaign::verdict::KnownCause;
@@ -111,6 +112,7 @@ pub(crate) struct CampaignReport {
     pub(crate) evidence: Option<Evidence>,
     pub(crate) known: BTreeMap<String, KnownCause>,
     pub(crate) reach: Reach,
+    pub(crate) tally: Tally,
     pub(crate) work: WorkSummary,
     /// Number of crash points that were tried, if the plan asks for them.
     pub(crate) crash_points: Option<usize>,

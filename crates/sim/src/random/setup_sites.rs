@@ -26,6 +26,9 @@ pub(crate) const SHORT_LENGTH: u32 = 2_008;
 pub(crate) const CHAIN: u32 = 2_009;
 /// The strategy that the search has chosen.
 pub(crate) const STRATEGY: u32 = 2_010;
+/// The node at which that strategy aims, and its variant.
+pub(crate) const TARGET: u32 = 2_011;
+pub(crate) const VARIANT: u32 = 2_012;
 /// The variables of `vary`.
 pub(crate) const SETTINGS: Range<u32> = 2_100..2_200;
 /// The first of the numbers of members.

@@ -1,7 +1,6 @@
 //! The phases of a run: faults act, faults are healed and clients finish, then the final checks run.
 
 use std::cell::{Ref, RefCell};
-use std::collections::BTreeMap;
 use std::panic::resume_unwind;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
@@ -25,14 +24,12 @@ use crate::run::contained;
 use crate::run::inspection::Inspection;
 use crate::run::request::{OLDER_MODEL, Outcome, Request};
 use crate::run::run_one_then;
-use crate::run::selection::{Selection, Selector, setup_choices};
+use crate::run::selection::{Selection, Selector, selector_of, setup_choices};
 use crate::scenario::Finishers;
 use crate::scenario::cluster::{Cluster, Ending, FaultStop, with_causes};
 use crate::scenario::date::Date;
 use crate::scenario::fault_injector::FaultContext;
 use crate::scenario::faults::chaos::Chaos;
-use crate::scenario::faults::operator;
-use crate::scenario::faults::plan::Parts;
 use crate::scenario::faults::strategies::crash_point::{CrashPoint, RECOVERY_TIME};
 use crate::scenario::race::{Either, race};
 use crate::scenario::services::Defect;
@@ -150,29 +147,6 @@ pub(crate) fn run_inspected(
         outcome.report.tape.extend(chosen_settings);
     }
     outcome
-}
-
-fn selector_of(test: &Test, version: Version) -> Selector {
-    Selector {
-        // Plans of faults run even if the test sets no chaos.
-        chaos: test.chaos.clone().or_else(|| (!test.injectors.is_empty()).then(Chaos::quiet)),
-        version,
-        parts: parts_of(test),
-        is_supervised: test.supervisor.is_some(),
-    }
-}
-
-fn parts_of(test: &Test) -> Parts {
-    let hit =
-        || test.members.iter().filter(|it| test.chaos.as_ref().is_some_and(|chaos| chaos.hits(&it.peer)));
-    let mut sizes = BTreeMap::<usize, usize>::new();
-    hit().for_each(|member| *sizes.entry(member.group).or_default() += 1);
-    Parts {
-        cluster_size: sizes.into_values().max().unwrap_or(0),
-        has_servers: test.members.iter().any(|member| member.peer.role == Role::Server),
-        has_setup: !test.setups.is_empty() && !test.awaits_setup_complete,
-        is_short: false,
-    }
 }
 
 /// See [`Outcome::caveat`]. `fixed_date` is that of the test.
@@ -293,7 +267,9 @@ fn finish(
 ) -> Outcome {
     let checks =
         Rc::into_inner(checks).expect("the checks must have no other owner after the run").into_inner();
-    let Selection { chaos, families_on, crash_point, setup_tape, length, .. } = &*course.selection.borrow();
+    let selection @ Selection { chaos, faults, crash_point, setup_tape, length, .. } =
+        &*course.selection.borrow();
+    let has_sites = course.request.borrow().has_code_sites();
     report.seed = course.request.borrow().seed;
     report.tape.extend(setup_tape);
     if course.is_in_shared_start.get() {
@@ -312,7 +288,8 @@ fn finish(
     }
     let Watch { nodes, dump, state, .. } = watch;
     Outcome {
-        families_on: families_on.clone(),
+        families_on: faults.on.clone(),
+        strategy: selection.strategy(has_sites),
         chaos: chaos.as_ref().map(|chaos| (chaos.kind(), chaos.duration())),
         length: *length,
         nodes,
@@ -479,20 +456,12 @@ impl Phases {
     }
 
     fn start_faults(&self, world: &SimWorld) {
-        let Selection { faults, chaos, has_faults, families_on, .. } =
-            &mut *self.course.selection.borrow_mut();
-        if let Some((supervisor, chaos)) =
-            self.supervisor.as_ref().zip(chaos.as_ref()).filter(|_| *has_faults)
-        {
-            families_on.extend(supervisor.disk_failures().iter().map(|(failure, _)| failure.family()));
-            if !operator::start(world, &self.cluster, supervisor, chaos) {
-                return;
-            }
-        }
+        let Selection { faults, chaos, has_faults, .. } = &mut *self.course.selection.borrow_mut();
+        let supervisor = self.supervisor.as_ref().filter(|_| *has_faults);
         let (course, weak) = (Rc::clone(&self.course), world.downgrade());
         let on_burst = Box::new(move |section| course.begin_burst(weak, section));
         let chaos = chaos.as_ref().expect("a run with a time of faults must have a chaos");
-        faults.start(world, &self.cluster, chaos, &self.fault_stop, on_burst);
+        faults.start(&self.cluster, chaos, supervisor, &self.fault_stop, on_burst);
     }
 
     async fn work_ends_within(&self, limit: Duration) -> bool {

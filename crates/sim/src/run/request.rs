@@ -20,6 +20,7 @@ use crate::run::branch::Snapshotter;
 use crate::run::listener::Listener;
 use crate::run::outline::Outline;
 use crate::scenario::faults::chaos::ChaosKind;
+use crate::scenario::faults::strategy::Strategy;
 use crate::scenario::supervisor::summary::Summary;
 
 /// A system under test with its faults and checks. The same request must always give the same outcome.
@@ -110,6 +111,13 @@ impl Request {
         Settings::of(self.tape.as_ref().or(self.setup.as_ref()), self.outline.start.unwrap_or(self.seed))
     }
 
+    pub(crate) fn has_code_sites(&self) -> bool {
+        self.tape
+            .as_ref()
+            .and_then(Tape::last_key_value)
+            .is_some_and(|(key, _)| key.family == ChoiceFamily::Code)
+    }
+
     /// A run of this seed with these decisions.
     pub(crate) fn of_tape(seed: u64, tape: Tape) -> Self {
         Self { tape: Some(tape), ..Self::of_seed(seed) }
@@ -126,6 +134,7 @@ pub(crate) struct Outcome {
     pub(crate) config: u64,
     /// A fact about the replay line that can make this run differ from the saved one, or from a new one.
     pub(crate) caveat: Option<String>,
+    pub(crate) strategy: Strategy,
     /// Families of faults that were on.
     pub(crate) families_on: Vec<FaultFamily>,
     /// The kind of the chaos and its duration, if the test has faults.
@@ -165,6 +174,7 @@ impl Outcome {
             checks,
             config,
             caveat: None,
+            strategy: Strategy::Plain,
             families_on: Vec::new(),
             chaos: None,
             length: None,

@@ -1,15 +1,20 @@
 //! The faults that a request selects for a test.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::kernel::fault_log::FaultFamily;
+use samestep_provider_traits::workload::Role;
+
+use crate::kernel::NodeId;
 use crate::random::choice::{ChoiceFamily, Choices, Tape};
 use crate::random::setup_sites::WITHOUT_FAULTS;
 use crate::run::outline::quiet_time;
 use crate::run::request::Request;
+use crate::scenario::Test;
 use crate::scenario::faults::chaos::Chaos;
 use crate::scenario::faults::plan::{Faults, Parts};
 use crate::scenario::faults::strategies::crash_point::CrashPoint;
+use crate::scenario::faults::strategy::Strategy;
 use crate::scenario::version::Version;
 use crate::world::nodes::code_sites::CodeSites;
 use crate::world::{WorldConfig, WorldState};
@@ -19,7 +24,6 @@ pub(super) struct Selector {
     pub(super) chaos: Option<Chaos>,
     pub(super) version: Version,
     pub(super) parts: Parts,
-    pub(super) is_supervised: bool,
 }
 
 /// The faults of one run.
@@ -27,7 +31,6 @@ pub(super) struct Selection {
     /// That of this run, which can differ from the test's.
     pub(super) chaos: Option<Chaos>,
     pub(super) faults: Faults,
-    pub(super) families_on: Vec<FaultFamily>,
     pub(super) has_faults: bool,
     /// Whether Linux gives its plain answers. A system that starts with those has a bug, if it fails with others.
     has_plain_answers: bool,
@@ -46,24 +49,50 @@ pub(super) fn setup_choices(request: &Request) -> Choices {
     Choices::of(request.seed, tape, request.keeps_tape).without_branches()
 }
 
+pub(super) fn selector_of(test: &Test, version: Version) -> Selector {
+    Selector {
+        // Plans of faults run even if the test sets no chaos.
+        chaos: test.chaos.clone().or_else(|| (!test.injectors.is_empty()).then(Chaos::quiet)),
+        version,
+        parts: parts_of(test),
+    }
+}
+
+fn parts_of(test: &Test) -> Parts {
+    let mut clusters = BTreeMap::<usize, Vec<NodeId>>::new();
+    for (node, member) in (0..).map(NodeId).zip(&test.members) {
+        if test.chaos.as_ref().is_some_and(|chaos| chaos.hits(&member.peer)) {
+            clusters.entry(member.group).or_default().push(node);
+        }
+    }
+    Parts {
+        clusters: clusters.into_values().collect(),
+        is_supervised: test.supervisor.is_some(),
+        has_disk_failures: test.supervisor.as_ref().is_some_and(|it| !it.disk_failures().is_empty()),
+        has_servers: test.members.iter().any(|member| member.peer.role == Role::Server),
+        has_setup: !test.setups.is_empty() && !test.awaits_setup_complete,
+        is_short: false,
+    }
+}
+
 impl Selector {
     pub(super) fn select(&self, choices: &mut Choices, request: &Request) -> Selection {
-        let has_plain_answers = self.is_supervised && choices.given(ChoiceFamily::Setup, WITHOUT_FAULTS) == 1;
+        let has_plain_answers =
+            self.parts.is_supervised && choices.given(ChoiceFamily::Setup, WITHOUT_FAULTS) == 1;
         let has_faults = !request.is_baseline && !has_plain_answers;
         let mut chaos =
             if has_faults { self.chaos.clone() } else { self.chaos.as_ref().map(Chaos::baseline) };
         let is_shorter = |length: &Duration| chaos.as_ref().is_some_and(|chaos| *length < chaos.duration());
-        let length = request.outline.length.filter(|length| self.is_supervised && is_shorter(length));
+        let length = request.outline.length.filter(|length| self.parts.is_supervised && is_shorter(length));
         let quiet_time = length.filter(|_| has_faults).map_or(Duration::ZERO, quiet_time);
         if let Some(length) = length {
             chaos = chaos.map(|chaos| chaos.for_duration(length - quiet_time));
         }
-        let parts = Parts { is_short: length.is_some(), ..self.parts };
-        let faults = chaos.clone().unwrap_or_else(Chaos::quiet).resolve(choices, self.version, parts);
+        let parts = Parts { is_short: length.is_some(), ..self.parts.clone() };
+        let faults = chaos.clone().unwrap_or_else(Chaos::quiet).resolve(choices, self.version, &parts);
         let crash_point = CrashPoint::given(choices);
         Selection {
             chaos,
-            families_on: faults.on.clone(),
             faults,
             has_faults,
             has_plain_answers,
@@ -76,6 +105,15 @@ impl Selector {
 }
 
 impl Selection {
+    /// `has_sites` says whether the tape has code sites.
+    pub(super) fn strategy(&self, has_sites: bool) -> Strategy {
+        match self.faults.assignment.strategy {
+            _ if self.crash_point.call > 0 => Strategy::CrashPoint,
+            other if has_sites && other != Strategy::StallCrashes => Strategy::Stalls,
+            other => other,
+        }
+    }
+
     /// How long faults act.
     pub(super) fn duration(&self) -> Option<Duration> {
         self.chaos.as_ref().map(Chaos::duration)

@@ -17,7 +17,7 @@ use crate::random::choice::{Tape, branch_key, code_key};
 use crate::random::stream::Stream;
 use crate::run::RunReport;
 use crate::run::request::{Outcome, Request, Scenario};
-use crate::scenario::faults::plan::SEQUENCE;
+use crate::scenario::faults::strategy::{Assignment, Strategy};
 use crate::world::nodes::code_sites::StallCrashes;
 
 pub(super) struct SiteCorpus {
@@ -188,7 +188,14 @@ impl SiteCorpus {
         let is_always = is_small || index(&mut self.random, 5) == 0;
         let crashes = if is_always { StallCrashes::Always } else { StallCrashes::AfterRaces };
         let sites = self.lowest(CRASH_SITES, rank).map(entry);
-        Some(sites.chain([(SEQUENCE, crashes as u64), (branch_key(0), 0)]).collect())
+        Some(
+            sites
+                .chain(
+                    Assignment { variant: crashes as u64, ..Assignment::new(Strategy::StallCrashes) }.tape(),
+                )
+                .chain([(branch_key(0), 0)])
+                .collect(),
+        )
     }
 
     fn focus(&mut self) -> Tape {

@@ -4,6 +4,7 @@ pub(super) mod branches;
 mod code_sites;
 mod explain;
 pub(super) mod outlines;
+pub(crate) mod tally;
 pub(super) mod work;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -30,13 +31,13 @@ use crate::failure::known::Known;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
-use crate::random::choice::{Tape, branch_key};
+use crate::random::choice::branch_key;
 use crate::random::stream::Stream;
 use crate::run::outline::Outline;
 use crate::run::request::{Outcome, Request, Scenario, Source};
 use crate::scenario::cluster::with_causes;
-use crate::scenario::faults::plan::{AIMED_CHAIN, SEQUENCE};
 use crate::scenario::faults::strategies::crash_point::{CrashPoint, KINDS};
+use crate::scenario::faults::strategy::{Assignment, Strategy};
 use crate::scenario::supervisor::evidence::Evidence;
 
 /// Runs the campaign.
@@ -225,7 +226,8 @@ impl Campaign<'_> {
         for number in made..made + size.min(count) {
             let outline = self.outlines.as_mut().map(|outlines| outlines.next(may_pass)).unwrap_or_default();
             if wants_chains && number % 4 == 3 {
-                let tape = Tape::from([(SEQUENCE, AIMED_CHAIN), (branch_key(0), 0)]);
+                let mut tape = Assignment::new(Strategy::AimedChain).tape();
+                tape.insert(branch_key(0), 0);
                 let tape = Outline { length: None, ..outline }.join(Some(tape));
                 generation.push(Replay { seed: self.seed(number), config: None, tape });
                 continue;
@@ -342,6 +344,7 @@ impl Campaign<'_> {
         if !is_saved || self.plan.only.is_some() {
             self.report.work.add(&outcome);
         }
+        self.report.tally.add(&outcome);
         let Outcome { report, checks, config, families_on, notes, summary, .. } = outcome;
         if let Some(summary) = summary.filter(|_| self.plan.only.is_none()) {
             self.take_evidence(summary.evidence, &report.diagnostics.known);

@@ -4,12 +4,14 @@
 mod apply;
 pub(crate) mod attrition;
 pub(crate) mod chaos;
+mod choose;
 mod decider;
 mod driver;
 mod events;
-pub(crate) mod operator;
+mod operator;
 mod outage;
 pub(crate) mod plan;
 pub(crate) mod strategies;
+pub(crate) mod strategy;
 mod swarm;
 mod upgrade;

@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use crate::kernel::NodeId;
-use crate::kernel::fault_arrivals::Spared;
 use crate::kernel::fault_log::FaultFamily;
 use crate::random::choice::{Chance, ChoiceFamily};
 use crate::scenario::cluster::Cluster;
@@ -13,7 +12,7 @@ use crate::scenario::faults::apply::{Fault, apply};
 use crate::scenario::faults::chaos::Chaos;
 use crate::scenario::faults::decider::Decider;
 use crate::scenario::supervisor::Supervisor;
-use crate::world::{SimWorld, enter};
+use crate::world::SimWorld;
 
 /// Its methods return `None` if faults are healed, or if the world has ended.
 #[derive(Clone)]
@@ -35,8 +34,9 @@ pub(super) enum Stop {
     Kill,
 }
 
-/// Starts the tasks that the settings of `supervisor` need. Returns whether other faults may stop servers too.
-pub(crate) fn start(world: &SimWorld, cluster: &Cluster, supervisor: &Supervisor, chaos: &Chaos) -> bool {
+/// Starts the tasks that the settings of `supervisor` need. Returns whether the seed has drawn a failure of a disk
+/// that acts alone.
+pub(super) fn start(world: &SimWorld, cluster: &Cluster, supervisor: &Supervisor, chaos: &Chaos) -> bool {
     let operator = Operator {
         cluster: cluster.clone(),
         supervisor: supervisor.clone(),
@@ -52,11 +52,7 @@ pub(crate) fn start(world: &SimWorld, cluster: &Cluster, supervisor: &Supervisor
     if let Some(steps) = operator.draw_upgrade() {
         drop(world.spawn(None, "upgrade", operator.upgrade(steps)));
     }
-    let is_alone = plan.is_some_and(|plan| plan.is_alone);
-    if is_alone {
-        enter(world.shared.id, |core| core.kernel.spared = Spared { network: true, disks: true });
-    }
-    !is_alone
+    plan.is_some_and(|plan| plan.is_alone)
 }
 
 impl Operator {

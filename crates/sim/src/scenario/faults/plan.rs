@@ -7,32 +7,34 @@ use super::attrition::{Attrition, Limits};
 use super::chaos::{Chaos, ChaosKind};
 use super::driver::Driver;
 use super::events::EventFaults;
-use super::outage::Outages;
+use super::operator;
 use super::strategies::Script;
-use super::strategies::bursts::Bursts;
-use super::strategies::chain::Chain;
-use super::strategies::pace::{Pace, RECOVERY_MIN};
+use super::strategy::{Assignment, Strategy};
 use super::swarm::Draw;
 use crate::assertions::Buggify;
 use crate::disk::StorageConfiguration;
+use crate::kernel::NodeId;
 use crate::kernel::fault_arrivals::Spared;
 use crate::kernel::fault_log::FaultFamily;
 use crate::net::{NetworkConfiguration, NetworkFaults};
-use crate::random::choice::{Chance, ChoiceFamily, ChoiceKey, Choices};
-use crate::random::setup_sites::{self, CHAIN, EARLY, STAYS_SLOW};
+use crate::random::choice::Choices;
 use crate::scenario::cluster::{Cluster, FaultStop};
+use crate::scenario::supervisor::Supervisor;
 use crate::scenario::version::Version;
 use crate::wall_clock::ClockConfiguration;
 use crate::world::nodes::code_sites::StallCrashes;
-use crate::world::{SchedulePolicy, SimWorld, WorldConfig, enter};
+use crate::world::{SchedulePolicy, WorldConfig, enter};
 
-/// The parts of a test that decide the timing of its faults.
-#[derive(Clone, Copy, Debug)]
+/// The parts of a test that decide its strategies.
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub(crate) struct Parts {
     pub(crate) has_servers: bool,
-    /// The most servers of one kind that faults may hit.
-    pub(crate) cluster_size: usize,
+    /// The servers that faults may hit, by their kinds.
+    pub(crate) clusters: Vec<Vec<NodeId>>,
     pub(crate) has_setup: bool,
+    pub(crate) is_supervised: bool,
+    pub(crate) has_disk_failures: bool,
     /// Whether the duration is only a part of the one that the test has set.
     pub(crate) is_short: bool,
 }
@@ -50,7 +52,8 @@ pub(crate) struct Faults {
     /// The attrition and the faults at events that act all the time.
     pub(crate) attrition: Option<Limits>,
     pub(crate) events: Option<EventFaults>,
-    script: Option<Script>,
+    pub(crate) assignment: Assignment,
+    pub(super) script: Option<Script>,
     /// Whether faults begin without waiting for the test's setup.
     pub(crate) is_early: bool,
     pub(crate) buggify: Buggify,
@@ -61,7 +64,7 @@ pub(crate) struct Faults {
 impl Chaos {
     /// Decides the faults of one run. Makes only the decisions that `version` has. Bursts give servers time to
     /// recover, so a test without servers has none.
-    pub(crate) fn resolve(&self, choices: &mut Choices, version: Version, parts: Parts) -> Faults {
+    pub(crate) fn resolve(&self, choices: &mut Choices, version: Version, parts: &Parts) -> Faults {
         let mut draw = Draw { choices, without: &self.without, on: Vec::new() };
         let is_swarm = self.kind != ChaosKind::Given;
         let schedule = if is_swarm { draw.schedule() } else { SchedulePolicy::default() };
@@ -117,111 +120,28 @@ impl Chaos {
             clocks,
             attrition: attrition.map(|attrition| self.limits(attrition)),
             events,
+            assignment: Assignment::drawn(if is_swarm { Strategy::Dense } else { Strategy::Plain }),
             script: None,
             is_early: false,
             buggify,
             on,
         };
-        if is_swarm && version >= Version::V3 {
-            faults.is_early = parts.has_setup
-                && !self.spares_first_start
-                && choices.happens(ChoiceFamily::Setup, EARLY, Chance::one_in(1, 8));
-            if parts.has_servers {
-                faults.script = match self.sequence(choices, version, &faults, parts) {
-                    Some(script) => Some(faults.replace_with(script)),
-                    None => self
-                        .bursts(choices, version, &mut faults, parts)
-                        .map(|it| Script::Bursts(Box::new(it))),
-                };
-            }
+        if version >= Version::V3 {
+            self.choose_strategy(choices, version, parts, &mut faults);
         }
         faults
     }
 
-    /// Moves faults from `dense` into bursts, unless the run stays dense. Faults that the test has set are not moved.
-    fn bursts(
-        &self,
-        choices: &mut Choices,
-        version: Version,
-        dense: &mut Faults,
-        parts: Parts,
-    ) -> Option<Bursts> {
-        let is_datacenter = self.kind == ChaosKind::Datacenter;
-        let pace = Pace::draw(choices, self.duration, is_datacenter, dense.is_early)?;
-        let pace = if parts.is_short { pace.for_short_run() } else { pace };
-        let stays_slow =
-            !pace.is_sparse() && choices.happens(ChoiceFamily::Setup, STAYS_SLOW, Chance::one_in(1, 2));
-        let may_stall_disks = self.storage.is_none() && self.allows(FaultFamily::DiskStall);
-        Some(Bursts {
-            pace,
-            spared: self.spared(),
-            latency: dense.latency.take_if(|_| !stays_slow),
-            attrition: dense.take_default_attrition(),
-            events: dense.events.take(),
-            outages: self.outages().filter(|_| is_datacenter),
-            is_eager: parts.is_short && may_stall_disks,
-            has_disk_hangs: version >= Version::V5 && may_stall_disks,
-        })
-    }
-
-    /// Decides whether the run has a sequence of faults. Only the search asks for crashes after stalls, because it
-    /// chooses their sites. It can also ask for an aimed chain.
-    fn sequence(
-        &self,
-        choices: &mut Choices,
-        version: Version,
-        dense: &Faults,
-        parts: Parts,
-    ) -> Option<Script> {
-        let outages = self.outages().filter(|_| version >= Version::V5 && !dense.is_early)?;
-        let wanted = choices.given(SEQUENCE.family, SEQUENCE.place);
-        if let Some(crashes) =
-            StallCrashes::of(wanted).filter(|_| outages.families.contains(&FaultFamily::Crash))
-        {
-            return Some(Script::StallCrashes(crashes, outages));
-        }
-        let keeps_majority = self.kind != ChaosKind::Datacenter;
-        // A swarm keeps to its usual times, and a chain cannot keep to those that a test sets.
-        let times = |it: &Attrition| (it.every.clone(), it.recovery.clone(), it.pause_duration.clone());
-        if keeps_majority && times(&outages.limits.attrition) != times(&Attrition::default()) {
-            return None;
-        }
-        let span_max =
-            if keeps_majority { Attrition::default().pause_duration.end } else { self.duration / 2 };
-        let chain = Chain { outages, span_max, keeps_majority, must_aim: wanted == AIMED_CHAIN };
-        let is_possible = parts.cluster_size >= chain.size_min() && self.duration >= RECOVERY_MIN;
-        let chance = Chance::one_in(1, if keeps_majority { 6 } else { 3 });
-        let has_chain =
-            is_possible && (chain.must_aim || choices.happens(ChoiceFamily::Setup, CHAIN, chance));
-        has_chain.then_some(Script::Chain(chain))
-    }
-
-    const fn spared(&self) -> Spared {
+    pub(super) const fn spared(&self) -> Spared {
         Spared { network: self.network.is_none(), disks: self.storage.is_none() }
     }
 
-    fn outages(&self) -> Option<Outages> {
-        let attrition = self.attrition.as_ref()?;
-        let families = self.allowed([
-            (FaultFamily::Partition, self.network.is_none()),
-            (FaultFamily::Crash, attrition.crash > 0),
-            (FaultFamily::Pause, attrition.pause > 0),
-            (FaultFamily::GracefulReboot, attrition.graceful > 0),
-        ]);
-        Some(Outages {
-            families,
-            limits: self.limits(attrition.clone()),
-            has_given_disks: self.storage.is_some(),
-            duration: self.duration,
-        })
-    }
-
-    fn limits(&self, attrition: Attrition) -> Limits {
+    pub(super) fn limits(&self, attrition: Attrition) -> Limits {
         Limits { attrition, spares_first_start: self.spares_first_start }
     }
 
     /// The families that are on, and that the test has not left out.
-    fn allowed<const N: usize>(&self, families: [(FaultFamily, bool); N]) -> Vec<FaultFamily> {
+    pub(super) fn allowed<const N: usize>(&self, families: [(FaultFamily, bool); N]) -> Vec<FaultFamily> {
         let allowed = families.into_iter().filter(|(family, is_on)| *is_on && !self.without.contains(family));
         allowed.map(|(family, _)| family).collect()
     }
@@ -243,12 +163,23 @@ impl Faults {
     /// Starts the tasks that inject these faults. `on_burst` gets the section of each burst, before its first decision.
     pub(crate) fn start(
         &mut self,
-        world: &SimWorld,
         cluster: &Cluster,
         chaos: &Chaos,
+        supervisor: Option<&Supervisor>,
         fault_stop: &FaultStop,
         on_burst: Box<dyn Fn(u64)>,
     ) {
+        let Some(world) = &cluster.world() else { return };
+        if let Some(supervisor) = supervisor {
+            self.on.extend(supervisor.disk_failures().iter().map(|(failure, _)| failure.family()));
+            let prefers_no_others = operator::start(world, cluster, supervisor, chaos);
+            if prefers_no_others && !self.assignment.is_final {
+                self.assignment.strategy = Strategy::DiskFailure;
+            }
+        }
+        if self.assignment.strategy == Strategy::DiskFailure {
+            return enter(world.shared.id, |core| core.kernel.spared = Spared { network: true, disks: true });
+        }
         if let Some(script) = self.script.take() {
             enter(world.shared.id, |core| core.kernel.spared = chaos.spared());
             script.start(
@@ -279,16 +210,8 @@ impl Faults {
         }
     }
 
-    /// Drops the drawn faults that stop or delay a program, and returns `script`.
-    fn replace_with(&mut self, script: Script) -> Script {
-        self.latency = None;
-        self.events = None;
-        self.take_default_attrition();
-        script
-    }
-
     /// Takes the attrition, unless the test has set its pace.
-    fn take_default_attrition(&mut self) -> Option<Limits> {
+    pub(super) fn take_default_attrition(&mut self) -> Option<Limits> {
         self.attrition.take_if(|limits| limits.attrition.every == Attrition::default().every)
     }
 
@@ -302,10 +225,6 @@ impl Faults {
             .clocks(self.clocks.clone())
     }
 }
-
-/// The entry with which a search asks for [`StallCrashes`], or for an [`AIMED_CHAIN`].
-pub(crate) const SEQUENCE: ChoiceKey = setup_sites::key(setup_sites::STRATEGY);
-pub(crate) const AIMED_CHAIN: u64 = 3;
 
 #[cfg(test)]
 mod tests {
@@ -326,7 +245,7 @@ mod tests {
                 .resolve(
                     &mut Choices::drawn(seed),
                     Version::CURRENT,
-                    Parts { has_servers: true, cluster_size: 3, has_setup: false, is_short: false },
+                    &Parts { has_servers: true, ..Parts::default() },
                 )
                 .on;
             assert!(families.iter().all(|family| of_nodes.contains(family)), "{families:?}");

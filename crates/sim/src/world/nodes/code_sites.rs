@@ -34,12 +34,12 @@ pub(crate) struct Allowed {
     pub(crate) crashes: Option<StallCrashes>,
 }
 
-/// The stalls of a run that end in a crash, if their server has synced meanwhile. The numbers are values on a tape.
+/// The stalls of a run that end in a crash, if their server has synced meanwhile. The numbers are variants on a tape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StallCrashes {
     /// Those with a race. That spends no restart on data that no other thread has changed.
-    AfterRaces = 1,
-    Always = 2,
+    AfterRaces = 0,
+    Always = 1,
 }
 
 /// The way in which a seed draws its faults. The tape has their outcomes, so a replay does not depend on it.
@@ -149,8 +149,8 @@ impl CodeSites {
 }
 
 impl StallCrashes {
-    pub(crate) fn of(value: u64) -> Option<Self> {
-        [Self::AfterRaces, Self::Always].into_iter().find(|it| *it as u64 == value)
+    pub(crate) const fn of(variant: u64) -> Self {
+        if variant == 0 { Self::AfterRaces } else { Self::Always }
     }
 }
 

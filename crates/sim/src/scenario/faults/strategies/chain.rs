@@ -18,6 +18,7 @@ use crate::scenario::faults::apply::{Fault, Undo, apply};
 use crate::scenario::faults::decider::Decider;
 use crate::scenario::faults::driver::{Driver, Site};
 use crate::scenario::faults::outage::{Outages, nodes_with};
+use crate::scenario::faults::strategy::Strategy;
 
 /// The faults that a chain may have.
 #[derive(Debug)]
@@ -27,8 +28,8 @@ pub(crate) struct Chain {
     pub(crate) span_max: Duration,
     /// Whether only a minority may be down or paused at a time.
     pub(crate) keeps_majority: bool,
-    /// Whether the search has asked for an aimed chain. Otherwise, the seed decides that.
-    pub(crate) must_aim: bool,
+    /// The seed decides whether a [`Strategy::Chain`] is aimed.
+    pub(crate) strategy: Strategy,
 }
 
 /// The settings that a run draws once. A chain of similar steps is more likely to complete a pattern.
@@ -61,8 +62,8 @@ struct Step {
 
 impl Chain {
     /// The fewest servers that a cluster needs.
-    pub(crate) const fn size_min(&self) -> usize {
-        if self.keeps_majority { 3 } else { 2 }
+    pub(crate) const fn size_min(keeps_majority: bool) -> usize {
+        if keeps_majority { 3 } else { 2 }
     }
 }
 
@@ -111,11 +112,16 @@ impl Driver {
         let cluster_of = |index: &usize| -> Vec<usize> {
             all.iter().copied().filter(|other| self.cluster.are_alike(*other, *index)).collect()
         };
-        let clusters: Vec<_> = all.iter().map(cluster_of).filter(|it| it.len() >= chain.size_min()).collect();
+        let clusters: Vec<_> = all
+            .iter()
+            .map(cluster_of)
+            .filter(|it| it.len() >= Chain::size_min(chain.keeps_majority))
+            .collect();
         let servers = clusters.get(schedule.seeded_index(clusters.len())?)?.clone();
         let width = 1 + schedule.seeded_index((servers.len() - 1) / 2)?;
 
-        let is_aimed = (schedule.seeded_index(3)? > 0 || chain.must_aim) && servers.len() > 2;
+        let is_aimed =
+            (schedule.seeded_index(3)? > 0 || chain.strategy == Strategy::AimedChain) && servers.len() > 2;
         let mut ways = WAYS.to_vec();
         ways.retain(|family| chain.outages.families.contains(family));
         // Only a partition lets an old leader collect entries that it cannot commit.

@@ -51,6 +51,10 @@ impl Pace {
         Self { kind: Kind::Frequent, duration, unit: (duration / 10).min(UNIT_MAX), hits_setup: false }
     }
 
+    pub(crate) fn single(duration: Duration) -> Self {
+        Self { kind: Kind::Single, ..Self::frequent(duration) }
+    }
+
     /// The system is as slow as in a full run. So a short one has fewer bursts, and not briefer ones.
     pub(crate) fn for_short_run(self) -> Self {
         let kind = if self.is_sparse() && self.duration < RECOVERY_MIN { Kind::Single } else { self.kind };

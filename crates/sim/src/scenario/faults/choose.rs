@@ -1,0 +1,164 @@
+//! Chooses the one strategy of a run, and prepares it.
+
+use super::attrition::Attrition;
+use super::chaos::{Chaos, ChaosKind};
+use super::outage::Outages;
+use super::plan::{Faults, Parts};
+use super::strategies::Script;
+use super::strategies::bursts::Bursts;
+use super::strategies::chain::Chain;
+use super::strategies::pace::{Pace, RECOVERY_MIN};
+use super::strategy::{Assignment, Strategy};
+use crate::kernel::fault_log::FaultFamily;
+use crate::random::choice::{Chance, ChoiceFamily, Choices};
+use crate::random::setup_sites::{CHAIN, EARLY, STAYS_SLOW};
+use crate::scenario::version::Version;
+use crate::world::nodes::code_sites::StallCrashes;
+
+impl Chaos {
+    /// Whether a run of this test can have `strategy`.
+    pub(crate) fn admits(&self, strategy: Strategy, parts: &Parts) -> bool {
+        let is_swarm = self.kind != ChaosKind::Given;
+        let may_crash = is_swarm
+            && self.allows(FaultFamily::Crash)
+            && self.attrition.as_ref().is_some_and(|it| it.crash > 0);
+        match strategy {
+            Strategy::Plain => !is_swarm,
+            Strategy::Dense => is_swarm,
+            Strategy::Bursts => is_swarm && parts.has_servers,
+            Strategy::PowerCut => may_crash && self.is_datacenter() && !parts.clusters.is_empty(),
+            Strategy::Chain | Strategy::AimedChain => is_swarm && self.admits_chains(parts),
+            Strategy::StallCrashes => may_crash && parts.has_servers,
+            Strategy::DiskFailure => parts.has_disk_failures,
+            // Other entries of the tape select these.
+            Strategy::Stalls | Strategy::CrashPoint => false,
+        }
+    }
+
+    /// Turns `faults`, which are dense, into those of the run's strategy. Faults that the test has set stay dense.
+    pub(super) fn choose_strategy(
+        &self,
+        choices: &mut Choices,
+        version: Version,
+        parts: &Parts,
+        faults: &mut Faults,
+    ) {
+        let given =
+            Assignment::given(choices).filter(|it| version >= Version::V5 && self.admits(it.strategy, parts));
+        faults.is_early = self.kind != ChaosKind::Given
+            && parts.has_setup
+            && !self.spares_first_start
+            && !given.is_some_and(|it| it.is_final)
+            && choices.happens(ChoiceFamily::Setup, EARLY, Chance::one_in(1, 8));
+        // A release has frozen these shares. New ones belong in the table of the search.
+        let chance = Chance::one_in(1, if self.is_datacenter() { 3 } else { 6 });
+        let may_chain = version >= Version::V5 && !faults.is_early && self.admits(Strategy::Chain, parts);
+        faults.assignment = match given {
+            Some(given) if !faults.is_early => given,
+            _ if may_chain && choices.happens(ChoiceFamily::Setup, CHAIN, chance) => {
+                Assignment::drawn(Strategy::Chain)
+            }
+            _ if self.admits(Strategy::Bursts, parts) => Assignment::drawn(Strategy::Bursts),
+            _ => return,
+        };
+        faults.script = self.script(choices, version, parts, faults);
+    }
+
+    fn script(
+        &self,
+        choices: &mut Choices,
+        version: Version,
+        parts: &Parts,
+        dense: &mut Faults,
+    ) -> Option<Script> {
+        let Assignment { strategy, variant, is_final, .. } = dense.assignment;
+        let script = match strategy {
+            Strategy::Plain
+            | Strategy::Dense
+            | Strategy::Stalls
+            | Strategy::DiskFailure
+            | Strategy::CrashPoint => return None,
+            Strategy::Bursts => {
+                let drawn = Pace::draw(choices, self.duration, self.is_datacenter(), dense.is_early);
+                let Some(pace) = drawn.or_else(|| is_final.then(|| Pace::frequent(self.duration))) else {
+                    dense.assignment.strategy = Strategy::Dense;
+                    return None;
+                };
+                return Some(Script::Bursts(self.bursts(pace, choices, version, parts, dense).into()));
+            }
+            Strategy::PowerCut => Script::Bursts(
+                self.bursts(Pace::single(self.duration), choices, version, parts, dense).into(),
+            ),
+            Strategy::Chain | Strategy::AimedChain => Script::Chain(Chain {
+                outages: self.outages()?,
+                span_max: if self.is_datacenter() {
+                    self.duration / 2
+                } else {
+                    Attrition::default().pause_duration.end
+                },
+                keeps_majority: !self.is_datacenter(),
+                strategy,
+            }),
+            Strategy::StallCrashes => Script::StallCrashes(StallCrashes::of(variant), self.outages()?),
+        };
+        // No other drawn fault stops or delays a program.
+        dense.latency = None;
+        dense.events = None;
+        dense.take_default_attrition();
+        Some(script)
+    }
+
+    /// Moves faults from `dense` into bursts.
+    fn bursts(
+        &self,
+        pace: Pace,
+        choices: &mut Choices,
+        version: Version,
+        parts: &Parts,
+        dense: &mut Faults,
+    ) -> Bursts {
+        let pace = if parts.is_short { pace.for_short_run() } else { pace };
+        let stays_slow =
+            !pace.is_sparse() && choices.happens(ChoiceFamily::Setup, STAYS_SLOW, Chance::one_in(1, 2));
+        let may_stall_disks = self.storage.is_none() && self.allows(FaultFamily::DiskStall);
+        Bursts {
+            pace,
+            spared: self.spared(),
+            latency: dense.latency.take_if(|_| !stays_slow),
+            attrition: dense.take_default_attrition(),
+            events: dense.events.take(),
+            outages: self.outages().filter(|_| self.is_datacenter()),
+            is_eager: parts.is_short && may_stall_disks,
+            has_disk_hangs: version >= Version::V5 && may_stall_disks,
+        }
+    }
+
+    fn admits_chains(&self, parts: &Parts) -> bool {
+        // A swarm keeps to its usual times, and a chain cannot keep to those that a test sets.
+        let times = |it: &Attrition| (it.every.clone(), it.recovery.clone(), it.pause_duration.clone());
+        let has_times = |it| self.is_datacenter() || times(it) == times(&Attrition::default());
+        self.attrition.as_ref().is_some_and(has_times)
+            && self.duration >= RECOVERY_MIN
+            && parts.clusters.iter().any(|cluster| cluster.len() >= Chain::size_min(!self.is_datacenter()))
+    }
+
+    fn outages(&self) -> Option<Outages> {
+        let attrition = self.attrition.as_ref()?;
+        let families = self.allowed([
+            (FaultFamily::Partition, self.network.is_none()),
+            (FaultFamily::Crash, attrition.crash > 0),
+            (FaultFamily::Pause, attrition.pause > 0),
+            (FaultFamily::GracefulReboot, attrition.graceful > 0),
+        ]);
+        Some(Outages {
+            families,
+            limits: self.limits(attrition.clone()),
+            has_given_disks: self.storage.is_some(),
+            duration: self.duration,
+        })
+    }
+
+    fn is_datacenter(&self) -> bool {
+        self.kind == ChaosKind::Datacenter
+    }
+}
