@@ -13,6 +13,19 @@ pub(crate) struct Coverage {
     pub(crate) has_leader: bool,
 }
 
+/// The properties of a system that decide which faults can hurt it.
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Seen {
+    /// Whether a server has changed its disk after the setup.
+    pub(crate) has_disk_changes: bool,
+}
+
+impl Seen {
+    pub(crate) fn absorb(&mut self, other: &Self) {
+        self.has_disk_changes |= other.has_disk_changes;
+    }
+}
+
 impl Coverage {
     pub(crate) fn reach(&mut self, feature: u64, decisions: u64) {
         if self.reached.len() < FEATURES_MAX {

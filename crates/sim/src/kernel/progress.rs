@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::task::Waker;
 use std::time::Duration;
 
+use crate::kernel::coverage::Seen;
 use crate::kernel::time::SimTime;
 use crate::kernel::trace::DiskOperation;
 use crate::kernel::triggers::Risk;
@@ -36,6 +37,7 @@ pub(crate) struct Progress {
     members: Vec<Member>,
     work: Work,
     since: SimTime,
+    pub(crate) seen: Seen,
     /// The result of [`Self::stop_counting`].
     pub(crate) measured: Option<Work>,
     /// Whether the test has a setup that has not ended.
@@ -145,6 +147,7 @@ impl Progress {
     pub(crate) fn disk_call(&mut self, node: NodeId, operation: DiskOperation, now: SimTime) -> Option<Risk> {
         let server = server_mut(&mut self.members, node)?;
         server.has_changed_disk = true;
+        self.seen.has_disk_changes |= !self.is_in_setup;
         server.has_unsynced_write |= operation == DiskOperation::Write;
         server.syncs_in_flight += u32::from(operation == DiskOperation::Sync);
         self.work.syncs += u64::from(matches!(operation, DiskOperation::Sync | DiskOperation::SyncDir));

@@ -15,7 +15,7 @@ use crate::failure::panic_hook::{quiet, take_location};
 use crate::failure::rank::Rank;
 use crate::failure::record::Record;
 use crate::failure::stuck::Watched;
-use crate::kernel::coverage::Coverage;
+use crate::kernel::coverage::{Coverage, Seen};
 use crate::kernel::fault_log::FaultLog;
 use crate::kernel::progress::Work;
 use crate::kernel::time::SimTime;
@@ -63,6 +63,7 @@ pub(crate) struct RunReport {
     pub(crate) cause: Option<String>,
     pub(crate) diagnostics: Diagnostics,
     pub(crate) coverage: Coverage,
+    pub(crate) seen: Seen,
     pub(crate) code_sites: SitesSeen,
     /// Number of decisions of the world.
     pub(crate) decisions: u64,
@@ -299,6 +300,7 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
         cause: records.first().filter(|_| core.panics.is_empty()).and_then(|it| it.cause.clone()),
         diagnostics,
         coverage: core.kernel.coverage.clone(),
+        seen: core.kernel.progress.seen.clone(),
         code_sites: core.programs.sites.seen.clone(),
         decisions: core.kernel.choices.made(),
         disk_calls: core.kernel.triggers.crash_points.passed,

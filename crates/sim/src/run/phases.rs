@@ -74,6 +74,8 @@ pub(crate) fn run_inspected(
     // Lines of the first version that were shrunk by the second have its decisions.
     let version = if request.tape.is_some() { version.max(Version::V2) } else { version };
     let selector = selector_of(&test, version);
+    let admitted = selector.admitted();
+    let parts = selector.parts.clone();
     let course = Course::new(request, selector.select(&mut test.choices, first));
     if !course.selection.borrow().has_faults {
         reference = Some(Uptimes::default());
@@ -141,8 +143,13 @@ pub(crate) fn run_inspected(
     });
     drop(scope);
     let caveat = caveat(&report, version, date, fixed_date);
-    let mut outcome =
-        Outcome { caveat, has_plans, ..finish(report, checks, config, &course, watch, summary) };
+    let mut outcome = Outcome {
+        caveat,
+        admitted,
+        parts,
+        has_plans,
+        ..finish(report, checks, config, &course, watch, summary)
+    };
     if course.request.borrow().keeps_tape {
         outcome.report.tape.extend(chosen_settings);
     }

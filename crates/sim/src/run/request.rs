@@ -20,6 +20,7 @@ use crate::run::branch::Snapshotter;
 use crate::run::listener::Listener;
 use crate::run::outline::Outline;
 use crate::scenario::faults::chaos::ChaosKind;
+use crate::scenario::faults::plan::Parts;
 use crate::scenario::faults::strategy::Strategy;
 use crate::scenario::supervisor::summary::Summary;
 
@@ -135,6 +136,9 @@ pub(crate) struct Outcome {
     /// A fact about the replay line that can make this run differ from the saved one, or from a new one.
     pub(crate) caveat: Option<String>,
     pub(crate) strategy: Strategy,
+    /// The strategies that a full run of the test can have.
+    pub(crate) admitted: Vec<Strategy>,
+    pub(crate) parts: Parts,
     /// Families of faults that were on.
     pub(crate) families_on: Vec<FaultFamily>,
     /// The kind of the chaos and its duration, if the test has faults.
@@ -168,13 +172,15 @@ pub(crate) enum Source {
 
 impl Outcome {
     /// The outcome of a run without faults, names and published state.
-    pub(crate) const fn new(report: RunReport, checks: Checks, config: u64) -> Self {
+    pub(crate) fn new(report: RunReport, checks: Checks, config: u64) -> Self {
         Self {
             report,
             checks,
             config,
             caveat: None,
             strategy: Strategy::Plain,
+            admitted: Vec::new(),
+            parts: Parts::default(),
             families_on: Vec::new(),
             chaos: None,
             length: None,

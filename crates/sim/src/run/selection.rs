@@ -76,6 +76,11 @@ fn parts_of(test: &Test) -> Parts {
 }
 
 impl Selector {
+    pub(super) fn admitted(&self) -> Vec<Strategy> {
+        let all = Strategy::ALL.iter().map(|(strategy, _)| *strategy);
+        all.filter(|it| self.chaos.as_ref().is_some_and(|chaos| chaos.admits(*it, &self.parts))).collect()
+    }
+
     pub(super) fn select(&self, choices: &mut Choices, request: &Request) -> Selection {
         let has_plain_answers =
             self.parts.is_supervised && choices.given(ChoiceFamily::Setup, WITHOUT_FAULTS) == 1;

@@ -13,8 +13,6 @@ use crate::run::RunReport;
 /// The features that a search has reached, and the runs that reached them.
 pub(super) struct Corpus {
     features: BTreeMap<u64, Feature>,
-    /// Whether an aimed chain of any run has found a leader.
-    pub(super) has_leader: bool,
     random: Stream,
     runs: u64,
     /// The number of the last run that reached a new feature, from 1.
@@ -55,13 +53,12 @@ impl Reach {
 impl Corpus {
     pub(super) fn new(master_seed: u64) -> Self {
         let random = Stream::from_seed(master_seed).fork("branches");
-        Self { features: BTreeMap::new(), has_leader: false, random, runs: 0, last_new: 0 }
+        Self { features: BTreeMap::new(), random, runs: 0, last_new: 0 }
     }
 
     /// Adds the features of a run.
     pub(super) fn learn(&mut self, replay: &Replay, report: &RunReport) {
         self.runs += 1;
-        self.has_leader |= report.coverage.has_leader;
         let own_since = replay.tape.as_ref().and_then(last_branch);
         let end = report.coverage.healed_at.unwrap_or(report.decisions);
         for (id, decisions) in &report.coverage.reached {

@@ -13,11 +13,10 @@ use std::collections::BTreeMap;
 use crate::campaign::replay_line::Replay;
 use crate::campaign::search::GENERATION_FIRST;
 use crate::campaign::search::branches::index;
-use crate::random::choice::{Tape, branch_key, code_key};
+use crate::random::choice::{Tape, code_key, last_branch};
 use crate::random::stream::Stream;
 use crate::run::RunReport;
 use crate::run::request::{Outcome, Request, Scenario};
-use crate::scenario::faults::strategy::{Assignment, Strategy};
 use crate::world::nodes::code_sites::StallCrashes;
 
 pub(super) struct SiteCorpus {
@@ -84,7 +83,8 @@ impl SiteCorpus {
         let request = replay.request();
         let rank = (self.next_survey == 0 && request.outline.length.is_some(), events_per_boot);
         let is_best = self.sample.as_ref().is_none_or(|best| rank > best.rank);
-        if is_best && request.tape.is_none() && report.failures.is_empty() {
+        let is_branch = request.tape.as_ref().and_then(last_branch).is_some_and(|since| since > 0);
+        if is_best && !is_branch && !request.has_code_sites() && report.failures.is_empty() {
             self.sample = Some(Sample { request, hash: report.hash, rank });
         }
     }
@@ -139,7 +139,7 @@ impl SiteCorpus {
     pub(super) fn text(&self) -> String {
         if self.has_executables && self.next_survey == 0 {
             format!("not tried: races inside executables, which need more than {GENERATION_FIRST} runs\n")
-        } else if self.sites.is_empty() || self.is_noticed {
+        } else if !self.has_sites() {
             String::new()
         } else {
             let hit = self.sites.values().filter(|site| site.has_had_fault).count();
@@ -150,11 +150,12 @@ impl SiteCorpus {
         }
     }
 
-    /// A tape that adds stalls to the run of a seed. `None` if no site is known.
+    pub(super) fn has_sites(&self) -> bool {
+        !self.sites.is_empty() && !self.is_noticed
+    }
+
+    /// The entries that add stalls to a run. `None` if no site can have one.
     pub(super) fn choose(&mut self) -> Option<Tape> {
-        if self.sites.is_empty() || self.is_noticed {
-            return None;
-        }
         let mut tape = match index(&mut self.random, 8) {
             0..3 => self.focus(),
             3..5 => self.explore(|site| site.is_store),
@@ -163,14 +164,12 @@ impl SiteCorpus {
         if tape.is_empty() {
             tape = self.explore(|_| true);
         }
-        tape.insert(branch_key(0), 0);
-        Some(tape)
+        (!tape.is_empty()).then_some(tape)
     }
 
-    /// With a chance of 1 in `one_in`, a tape with stalls that can end in a crash. Always `None` if no such crash could
-    /// leave a bad state.
-    pub(super) fn choose_with_crashes(&mut self, one_in: usize) -> Option<Tape> {
-        if !self.has_syncs || self.is_noticed || index(&mut self.random, one_in) > 0 {
+    /// The entries for stalls that can end in a crash. `None` if no such crash could leave a bad state.
+    pub(super) fn choose_with_crashes(&mut self) -> Option<(StallCrashes, Tape)> {
+        if !self.has_syncs {
             return None;
         }
         let mut pools: [fn(&Site) -> bool; 3] = [|site| site.is_atomic, |site| site.races > 0, |_| true];
@@ -187,15 +186,7 @@ impl SiteCorpus {
         let is_small = self.sites.values().filter(|site| site.is_on_server).count() <= SMALL_SITES_MAX;
         let is_always = is_small || index(&mut self.random, 5) == 0;
         let crashes = if is_always { StallCrashes::Always } else { StallCrashes::AfterRaces };
-        let sites = self.lowest(CRASH_SITES, rank).map(entry);
-        Some(
-            sites
-                .chain(
-                    Assignment { variant: crashes as u64, ..Assignment::new(Strategy::StallCrashes) }.tape(),
-                )
-                .chain([(branch_key(0), 0)])
-                .collect(),
-        )
+        Some((crashes, self.lowest(CRASH_SITES, rank).map(entry).collect()))
     }
 
     fn focus(&mut self) -> Tape {

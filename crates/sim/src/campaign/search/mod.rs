@@ -4,10 +4,12 @@ pub(super) mod branches;
 mod code_sites;
 mod explain;
 pub(super) mod outlines;
+mod schedule;
+mod table;
 pub(crate) mod tally;
 pub(super) mod work;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -19,10 +21,9 @@ use crate::campaign::progress::Progress;
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::{Replay, regressions};
 use crate::campaign::run_twice::{compare_with_repetitions, run_twice};
-use crate::campaign::search::branches::Corpus;
-use crate::campaign::search::code_sites::SiteCorpus;
 use crate::campaign::search::explain::Causes;
-use crate::campaign::search::outlines::{LONG_SEARCH_MIN, Lengths, Outlines};
+use crate::campaign::search::outlines::{Lengths, Starts};
+use crate::campaign::search::schedule::Schedule;
 use crate::campaign::stopwatch::WallTimer;
 use crate::campaign::{CampaignPlan, CampaignReport, FailedRun, IterationControl, SeedReport};
 use crate::failure::Failure;
@@ -31,13 +32,10 @@ use crate::failure::known::Known;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
-use crate::random::choice::branch_key;
 use crate::random::stream::Stream;
-use crate::run::outline::Outline;
 use crate::run::request::{Outcome, Request, Scenario, Source};
 use crate::scenario::cluster::with_causes;
 use crate::scenario::faults::strategies::crash_point::{CrashPoint, KINDS};
-use crate::scenario::faults::strategy::{Assignment, Strategy};
 use crate::scenario::supervisor::evidence::Evidence;
 
 /// Runs the campaign.
@@ -55,6 +53,16 @@ pub(crate) struct Prelude {
     pub(crate) lengths: Lengths,
 }
 
+impl Prelude {
+    fn schedule(&self, master_seed: u64) -> Schedule {
+        let has_settings = self.without_faults.summary.as_ref().is_some_and(|it| it.has_settings);
+        let mut schedule =
+            Schedule::new(master_seed, Some(Starts::new(master_seed, has_settings)), self.lengths.clone());
+        schedule.facts.learn(&self.without_faults);
+        schedule
+    }
+}
+
 /// Like [`run`]. With a `prelude`, runs can be short, and share their start.
 pub(crate) fn run_after(
     plan: &CampaignPlan,
@@ -70,10 +78,10 @@ pub(crate) fn run_after(
         timer: WallTimer::start(),
         cpu_time: Duration::ZERO,
         causes: Causes::default(),
-        outlines: prelude.as_ref().map(|prelude| {
-            let has_settings = prelude.without_faults.summary.as_ref().is_some_and(|it| it.has_settings);
-            Outlines::new(plan.master_seed, &prelude.lengths, has_settings)
-        }),
+        schedule: prelude.as_ref().map_or_else(
+            || Schedule::new(plan.master_seed, None, Lengths::default()),
+            |it| it.schedule(plan.master_seed),
+        ),
     };
     campaign.report.work.short = prelude.as_ref().and_then(|prelude| prelude.lengths.work_summary());
     with_watch(|| {
@@ -94,7 +102,7 @@ struct Campaign<'a> {
     /// The CPU time of the runs so far, without shrinking.
     cpu_time: Duration,
     causes: Causes,
-    outlines: Option<Outlines>,
+    schedule: Schedule,
 }
 
 impl Campaign<'_> {
@@ -161,13 +169,11 @@ impl Campaign<'_> {
             IterationControl::UntilCoverageStable { max_iterations, .. } => max_iterations,
             IterationControl::TimeLimit(_) | IterationControl::CpuTimeLimit(_) => usize::MAX,
         };
-        let (mut corpus, progress) = (Corpus::new(plan.master_seed), Progress::start(&plan.name));
-        let mut sites = SiteCorpus::new(plan.master_seed);
+        let progress = Progress::start(&plan.name);
         let (mut made, mut has_enough, mut flow) = (0, false, ControlFlow::Continue(()));
         while made < count && !has_enough && flow.is_continue() {
-            let mut generation = self.generation(&mut corpus, made, count - made);
-            self.add_stalls(&mut sites, &mut generation, made);
-            let (first, has_outlines) = (made, self.outlines.is_some());
+            let generation = self.generation(made, count - made);
+            let (first, has_outlines) = (made, self.schedule.starts.is_some());
             let run = |index: usize| {
                 let number = (first + index) as u64;
                 let is_checked = is_checked(number, count, plan.check_every, has_outlines);
@@ -178,28 +184,38 @@ impl Campaign<'_> {
                 made += 1;
                 let replay = &generation[index];
                 let excused = outcome.cause().and_then(|cause| {
-                    sites.excuse(scenario, replay, &outcome, !self.report.causes.contains_key(&cause))
+                    self.schedule.corpora.sites.excuse(
+                        scenario,
+                        replay,
+                        &outcome,
+                        !self.report.causes.contains_key(&cause),
+                    )
                 });
                 let (replay, outcome) = excused.unwrap_or_else(|| (replay.clone(), outcome));
-                corpus.learn(&replay, &outcome.report);
-                sites.learn(&replay, &outcome.report);
+                self.schedule.learn(&replay, &outcome);
                 // The other runs with that start would only repeat its failure.
                 let is_start_broken = outcome.report.is_in_setup && replay.outline().start.is_some();
-                self.outlines.iter_mut().filter(|_| is_start_broken).for_each(Outlines::change_start);
+                self.schedule.starts.iter_mut().filter(|_| is_start_broken).for_each(Starts::change_start);
                 flow = self.take(outcome, cost, &replay, false);
                 has_enough = self.has_enough();
-                progress.report_runs(made, count, self.report.failed_runs(), corpus.reach().last_new);
+                progress.report_runs(
+                    made,
+                    count,
+                    self.report.failed_runs(),
+                    self.schedule.corpora.features.reach().last_new,
+                );
                 if has_enough || is_start_broken { ControlFlow::Break(()) } else { flow }
             });
         }
-        self.report.reach = corpus.reach();
+        self.report.reach = self.schedule.corpora.features.reach();
+        let sites = &mut self.schedule.corpora.sites;
         if sites.is_noticed {
             self.report.warnings.insert(NOTICED.to_owned(), NOTICED.to_owned());
         }
         if plan.branches && self.report.causes.is_empty() {
             self.report.work.code_sites = sites.text();
         }
-        for (cause, message) in sites.warnings {
+        for (cause, message) in std::mem::take(&mut sites.warnings) {
             if self.report.warnings.len() < WARNINGS_MAX {
                 self.report.warnings.entry(cause).or_insert(message);
             }
@@ -207,79 +223,23 @@ impl Campaign<'_> {
         flow
     }
 
-    /// At most `count` runs that follow the first `made` ones. Up to half of the runs of each length are branches.
-    fn generation(&mut self, corpus: &mut Corpus, made: usize, count: usize) -> Vec<Replay> {
+    /// At most `count` runs that follow the first `made` ones.
+    fn generation(&mut self, made: usize, count: usize) -> Vec<Replay> {
         let size =
             if made == 0 { GENERATION_FIRST } else { (made / 8).clamp(GENERATION_MIN, GENERATION_MAX) };
-        let mut branches: BTreeMap<_, VecDeque<Replay>> = BTreeMap::new();
-        for branch in corpus.branches(if self.may_branch() { size / 2 } else { 0 }) {
-            branches.entry(branch.outline().length).or_default().push_back(branch);
+        let seeds: Vec<u64> = (made..made + size.min(count)).map(|number| self.seed(number)).collect();
+        if self.needs_plain_seeds() {
+            return seeds.into_iter().map(Replay::of_seed).collect();
         }
-        let has_branches = !branches.is_empty();
-        // A longer search can wait for its first results, because a failure would make full runs a waste.
-        let may_pass = (made > 0 || count <= size) && self.report.causes.is_empty();
-        // Few aimed chains meet all their moments, so a long search adds more of them.
-        let wants_chains =
-            corpus.has_leader && self.may_branch() && made >= LONG_SEARCH_MIN.max(self.plan.seeds.len());
-        let mut counts = BTreeMap::new();
-        let mut generation = Vec::new();
-        for number in made..made + size.min(count) {
-            let outline = self.outlines.as_mut().map(|outlines| outlines.next(may_pass)).unwrap_or_default();
-            if wants_chains && number % 4 == 3 {
-                let mut tape = Assignment::new(Strategy::AimedChain).tape();
-                tape.insert(branch_key(0), 0);
-                let tape = Outline { length: None, ..outline }.join(Some(tape));
-                generation.push(Replay { seed: self.seed(number), config: None, tape });
-                continue;
-            }
-            let is_second =
-                *counts.entry(outline.length).and_modify(|count| *count += 1).or_insert(0) % 2 == 1;
-            let branch =
-                branches.get_mut(&outline.length).filter(|_| is_second).and_then(VecDeque::pop_front);
-            generation.push(branch.unwrap_or_else(|| Replay {
-                seed: self.seed(number),
-                config: None,
-                tape: outline.join(None),
-            }));
-        }
-        if has_branches {
-            // A branch has the start of an earlier run, and a worker has a snapshot of only one start.
-            generation.sort_by_cached_key(|replay| replay.outline().start);
-        }
-        generation
+        self.schedule.corpora.sites.survey(self.scenario, made);
+        self.schedule.generation(made, seeds.into_iter(), size / 2)
     }
 
-    /// After a failure, a short search of a Rust test has no branches, so that a seed alone reproduces a failed run.
-    fn may_branch(&self) -> bool {
+    /// After a failure, a short search of a Rust test has only these, so that a seed alone reproduces a failed run.
+    fn needs_plain_seeds(&self) -> bool {
         let is_long =
             matches!(self.plan.control, IterationControl::TimeLimit(_) | IterationControl::CpuTimeLimit(_));
-        self.plan.branches && (is_long || self.report.is_compose() || !self.causes.has_ordinary())
-    }
-
-    /// Gives code sites to most runs with new seeds.
-    fn add_stalls(&self, sites: &mut SiteCorpus, generation: &mut [Replay], made: usize) {
-        if !self.may_branch() {
-            return;
-        }
-        sites.survey(self.scenario, made);
-        for (index, replay) in generation.iter_mut().enumerate() {
-            let Request { outline, tape, .. } = replay.request();
-            // Stalls leave a run of the shortest length almost no time for other work.
-            let is_shortest = self.outlines.as_ref().is_some_and(|outlines| outlines.is_shortest(outline));
-            let has_stalls = if is_shortest { index % 4 == 1 } else { index % 8 != 6 };
-            if tape.is_some() || made + index < self.plan.seeds.len() {
-                continue;
-            }
-            // Crashes after stalls need many stalls, but no long timeout. So they take the longest of the short runs.
-            let length = self.outlines.as_ref().and_then(Outlines::longest_short);
-            let is_deep = self.report.causes.is_empty() || made >= LONG_SEARCH_MIN;
-            let one_in = if length.is_some() && is_deep { 2 } else { 8 };
-            let may_crash = length.is_some() == outline.length.is_some();
-            replay.tape = match may_crash.then(|| sites.choose_with_crashes(one_in)).flatten() {
-                Some(tape) => Outline { length, ..outline }.join(Some(tape)),
-                None => outline.join(has_stalls.then(|| sites.choose()).flatten()),
-            };
-        }
+        !self.plan.branches || (!is_long && self.schedule.starts.is_none() && self.causes.has_ordinary())
     }
 
     fn seed(&self, number: usize) -> u64 {
@@ -418,7 +378,7 @@ impl Campaign<'_> {
     }
 }
 
-/// Whether the run with this `number`, of `count` runs, is repeated. With outlines, each sixteenth run from 0 is full, and
+/// Whether the run with this `number`, of `count` runs, is repeated. With outlines, each sixteenth run from 0
 /// has no snapshot. So others are chosen: the second, and then runs that follow other ones from their snapshot.
 fn is_checked(number: u64, count: usize, every: u64, has_outlines: bool) -> bool {
     match every {

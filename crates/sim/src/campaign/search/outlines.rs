@@ -1,7 +1,7 @@
-//! Chooses the start and the length of each run of a Compose file.
+//! The starts and the lengths that the runs of a Compose file can have.
 //!
 //! Most bugs need only one fault at the right moment, and a short run has that at a fraction of the cost. Others need a
-//! long history or a timeout. So each length gets a similar share of the time.
+//! long history or a timeout.
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use crate::kernel::progress::Work;
 use crate::random::stream::Stream;
 use crate::run::outline::{Outline, quiet_time};
 use crate::run::request::{Outcome, Request, Scenario};
+use crate::scenario::faults::strategies::pace::RECOVERY_MIN;
 
 /// The lengths that suit the clients of a system.
 #[derive(Clone, Debug, Default)]
@@ -27,9 +28,17 @@ pub(crate) enum Obstacle {
     NeedsMoreTime,
 }
 
-pub(super) struct Outlines {
-    lengths: Vec<Duration>,
-    /// Number of outlines so far.
+/// The length that a row asks for. If the clients do not allow it, the run gets a longer one.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Length {
+    Brief,
+    /// The system has time to recover from a fault, and to work again.
+    Middle,
+    Full,
+}
+
+pub(super) struct Starts {
+    /// Number of runs so far.
     count: usize,
     /// The seed of the current shared start. Later ones are higher.
     start: u64,
@@ -80,47 +89,39 @@ impl Lengths {
         self.short.first().copied()
     }
 
+    /// `None` is the full length.
+    pub(super) fn get(&self, length: Length) -> Option<Duration> {
+        match length {
+            Length::Brief => self.shortest(),
+            Length::Middle => self.short.last().copied().filter(|it| *it - quiet_time(*it) >= RECOVERY_MIN),
+            Length::Full => None,
+        }
+    }
+
     /// The summary for the work of the short runs, if there are any.
     pub(super) fn work_summary(&self) -> Option<Box<WorkSummary>> {
         self.work.clone().map(|work| Box::new(WorkSummary::with_baseline(work)))
     }
 }
 
-impl Outlines {
+impl Starts {
     /// The runs of one start have the same settings. So if the test varies them, starts change often.
-    pub(super) fn new(master_seed: u64, lengths: &Lengths, has_settings: bool) -> Self {
+    pub(super) fn new(master_seed: u64, has_settings: bool) -> Self {
         // A short value keeps the replay line short.
         let start = Stream::from_seed(master_seed).fork("starts").nth(0) >> 36;
         let runs_per_start_max = if has_settings { RUNS_PER_SETTINGS } else { RUNS_PER_START_MAX };
-        Self { lengths: lengths.short.clone(), count: 0, start, next_start: 0, runs_per_start_max }
+        Self { count: 0, start, next_start: 0, runs_per_start_max }
     }
 
-    /// The outline of the next run with a new seed. A search that `may_pass` needs more full runs for that verdict. So does a
-    /// long one, because the bugs that it has not found yet need time.
-    pub(super) fn next(&mut self, may_pass: bool) -> Outline {
-        let position = self.count % CYCLE;
-        let needs_full = may_pass || self.count >= LONG_SEARCH_MIN;
-        let length = match position % 4 {
-            0 if position == 0 || needs_full => None,
-            2 if position < 12 || needs_full => self.lengths.last(),
-            _ => self.lengths.first(),
-        };
-        let length = length.copied();
-        let has_own_start = position == 0 || self.count < OWN_STARTS_FIRST;
+    /// The shared start of the next run with a new seed, or `None` if it has its own.
+    pub(super) fn next(&mut self) -> Option<u64> {
+        let has_own_start = self.count.is_multiple_of(CYCLE) || self.count < OWN_STARTS_FIRST;
         if !has_own_start && self.count >= self.next_start {
             self.start += 1;
             self.next_start = self.count + self.count.max(CYCLE).min(self.runs_per_start_max);
         }
         self.count += 1;
-        Outline { start: (!has_own_start).then_some(self.start), length }
-    }
-
-    pub(super) fn is_shortest(&self, outline: Outline) -> bool {
-        outline.length.is_some_and(|length| self.lengths.first() == Some(&length))
-    }
-
-    pub(super) fn longest_short(&self) -> Option<Duration> {
-        self.lengths.last().copied()
+        (!has_own_start).then_some(self.start)
     }
 
     /// Gives up the current shared start, because it has failed.
@@ -153,20 +154,16 @@ fn rate(answers: u64, time: Duration) -> u128 {
 const LENGTH_MIN: Duration = Duration::from_secs(3);
 /// Clients that are slower than in a full run by this factor have not really begun.
 const RATE_DIVISOR: u128 = 4;
-/// Of this many runs, one is full and has a start of its own, and three have the middle length.
+/// Of this many runs, one has a start of its own.
 const CYCLE: usize = 16;
 /// Number of runs at the beginning of a search that have a start of their own.
 pub(crate) const OWN_STARTS_FIRST: usize = 4;
 const RUNS_PER_START_MAX: usize = 256;
 const RUNS_PER_SETTINGS: usize = 6;
-/// After this many runs, a search has found the bugs that are easy to reach.
-pub(super) const LONG_SEARCH_MIN: usize = 64;
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
-    use super::{Duration, Lengths, Outline, Outlines, candidates};
+    use super::{Duration, candidates};
 
     #[test]
     fn short_lengths_save_at_least_half_of_the_time() {
@@ -175,24 +172,6 @@ mod tests {
             let found: Vec<u64> =
                 candidates(Duration::from_secs(duration)).iter().map(Duration::as_secs).collect();
             assert_eq!(found, lengths, "{duration} s");
-        }
-    }
-
-    #[test]
-    fn a_search_that_is_long_or_may_pass_gets_more_full_runs() {
-        let lengths = Lengths { short: candidates(Duration::from_secs(30)), work: None };
-        for (may_pass, runs, expected) in
-            [(false, 64, [48, 12, 4]), (true, 64, [32, 16, 16]), (false, 128, [80, 28, 20])]
-        {
-            let mut outlines = Outlines::new(0, &lengths, false);
-            let all: Vec<Outline> = (0..runs).map(|_| outlines.next(may_pass)).collect();
-            let count = |seconds: Option<u64>| {
-                all.iter().filter(|it| it.length == seconds.map(Duration::from_secs)).count()
-            };
-            assert_eq!([Some(3), Some(10), None].map(count), expected);
-            assert_eq!(all[0], Outline::default());
-            assert!(all[..4].iter().all(|it| it.start.is_none()));
-            assert!(all.iter().filter_map(|it| it.start).collect::<BTreeSet<_>>().len() >= 3);
         }
     }
 }

@@ -5,7 +5,7 @@ pub(super) mod bursts;
 pub(super) mod chain;
 pub(crate) mod crash_point;
 mod disk_failure;
-pub(super) mod pace;
+pub(crate) mod pace;
 mod stall_crash;
 
 use super::driver::Driver;

@@ -1,0 +1,163 @@
+//! Chooses the next run: that of the [row](super::table) that is furthest below its share.
+//!
+//! This is stride scheduling (Waldspurger and Weihl, 1995). Shares count runs, and not their cost. So a fault that makes a
+//! system busy, as in a storm of retries, does not become rare for that reason.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use super::branches::Corpus;
+use super::code_sites::SiteCorpus;
+use super::outlines::{Lengths, Starts};
+use super::table::{ROWS, Row};
+use crate::campaign::replay_line::Replay;
+use crate::kernel::NodeId;
+use crate::kernel::coverage::Seen;
+use crate::random::choice::{Tape, branch_key};
+use crate::run::outline::Outline;
+use crate::run::request::Outcome;
+use crate::scenario::faults::plan::Parts;
+use crate::scenario::faults::strategy::{Assignment, Strategy};
+
+pub(super) struct Schedule {
+    pub(super) facts: Facts,
+    pub(super) corpora: Corpora,
+    /// `None` in a Rust test, whose runs are full and have their own starts.
+    pub(super) starts: Option<Starts>,
+    lengths: Lengths,
+    /// One for each row.
+    counters: Vec<Counter>,
+    /// The lowest position of the rows that have applied last. A row that begins to apply starts there.
+    position: u64,
+}
+
+/// The knowledge about the system and its test, from the runs so far.
+#[derive(Default)]
+pub(super) struct Facts {
+    admitted: BTreeSet<Strategy>,
+    pub(super) parts: Parts,
+    pub(super) seen: Seen,
+    pub(super) has_short_runs: bool,
+    pub(super) has_sites: bool,
+    /// Whether an aimed chain has found a leader.
+    pub(super) has_leader: bool,
+}
+
+/// The findings from which rows make their runs.
+pub(super) struct Corpora {
+    pub(super) features: Corpus,
+    /// The unused branches of this generation.
+    pub(super) branches: VecDeque<Replay>,
+    pub(super) sites: SiteCorpus,
+}
+
+/// A run that its row can still change.
+pub(super) struct Draft {
+    pub(super) target: NodeId,
+    pub(super) variant: u64,
+    pub(super) length: Option<Duration>,
+    pub(super) sites: Tape,
+    /// Replaces all the above.
+    pub(super) branch: Option<Replay>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Counter {
+    runs: usize,
+    /// Each run advances it by the inverse of the row's weight.
+    position: u64,
+}
+
+impl Schedule {
+    pub(super) fn new(master_seed: u64, starts: Option<Starts>, lengths: Lengths) -> Self {
+        let corpora = Corpora {
+            features: Corpus::new(master_seed),
+            branches: VecDeque::new(),
+            sites: SiteCorpus::new(master_seed),
+        };
+        let facts = Facts { has_short_runs: lengths.shortest().is_some(), ..Facts::default() };
+        Self { facts, corpora, starts, lengths, counters: vec![Counter::default(); ROWS.len()], position: 0 }
+    }
+
+    pub(super) fn learn(&mut self, replay: &Replay, outcome: &Outcome) {
+        self.facts.learn(outcome);
+        self.corpora.features.learn(replay, &outcome.report);
+        self.corpora.sites.learn(replay, &outcome.report);
+    }
+
+    /// One run for each of `seeds`, after `made` earlier ones. At most `branches_max` are branches.
+    pub(super) fn generation(
+        &mut self,
+        made: usize,
+        seeds: impl Iterator<Item = u64>,
+        branches_max: usize,
+    ) -> Vec<Replay> {
+        self.facts.has_sites = self.corpora.sites.has_sites();
+        self.corpora.branches = self.corpora.features.branches(branches_max).into();
+        let has_branches = !self.corpora.branches.is_empty();
+        let weight = |row: &Row| {
+            let applies = row.strategy.is_none_or(|it| self.facts.admits(it)) && (row.applies)(&self.facts);
+            let weights = if self.starts.is_some() { row.command } else { row.rust };
+            u64::from(applies) * u64::from(weights[usize::from(made >= LONG_SEARCH_MIN)])
+        };
+        let mut rows: Vec<(usize, u64)> =
+            ROWS.iter().map(weight).enumerate().filter(|(_, it)| *it > 0).collect();
+        for counter in &mut self.counters {
+            counter.position = counter.position.max(self.position);
+        }
+        let mut generation: Vec<Replay> = seeds.map(|seed| self.next(&mut rows, seed)).collect();
+        self.position = rows.iter().map(|(index, _)| self.counters[*index].position).min().unwrap_or(0);
+        if has_branches {
+            // A branch has the start of an earlier run, and a worker has a snapshot of only one start.
+            generation.sort_by_cached_key(|replay| replay.outline().start);
+        }
+        generation
+    }
+
+    /// `rows` has the indices of those that apply, with their weights. Removes the rows that have no more runs.
+    fn next(&mut self, rows: &mut Vec<(usize, u64)>, seed: u64) -> Replay {
+        loop {
+            let lowest = rows.iter().min_by_key(|(index, _)| self.counters[*index].position);
+            let (index, weight) = *lowest.expect("plain seeds or bursts must always apply");
+            if let Some(replay) = self.run_of(&ROWS[index], self.counters[index].runs, seed) {
+                self.counters[index].runs += 1;
+                self.counters[index].position += STRIDE / weight;
+                return replay;
+            }
+            rows.retain(|(other, _)| *other != index);
+        }
+    }
+
+    fn run_of(&mut self, row: &Row, turn: usize, seed: u64) -> Option<Replay> {
+        let length = self.lengths.get(row.lengths[turn % row.lengths.len()]);
+        let mut draft = Draft { target: NodeId(0), variant: 0, length, sites: Tape::new(), branch: None };
+        (row.next)(&mut self.corpora, &self.facts, &mut draft)?;
+        let Draft { target, variant, length, sites: mut tape, branch: None } = draft else {
+            return draft.branch;
+        };
+        if let Some(strategy) = row.strategy {
+            tape.extend(Assignment { target, variant, ..Assignment::new(strategy) }.tape());
+        }
+        let start = self.starts.as_mut().and_then(Starts::next);
+        // The seed draws all other decisions.
+        let tape = (!tape.is_empty()).then(|| tape.into_iter().chain([(branch_key(0), 0)]).collect());
+        Some(Replay { seed, config: None, tape: Outline { start, length }.join(tape) })
+    }
+}
+
+impl Facts {
+    pub(super) fn learn(&mut self, outcome: &Outcome) {
+        self.admitted.extend(&outcome.admitted);
+        self.parts.clone_from(&outcome.parts);
+        self.seen.absorb(&outcome.report.seen);
+        self.has_leader |= outcome.report.coverage.has_leader;
+    }
+
+    pub(super) fn admits(&self, strategy: Strategy) -> bool {
+        self.admitted.contains(&strategy)
+    }
+}
+
+/// After this many runs, a search has found the bugs that are easy to reach.
+const LONG_SEARCH_MIN: usize = 64;
+const STRIDE: u64 = 1 << 20;

@@ -1,0 +1,97 @@
+//! All shares of a search. A release does not freeze them, because a replay line names its strategy.
+
+use super::outlines::Length::{self, Brief, Full, Middle};
+use super::schedule::{Corpora, Draft, Facts};
+use crate::scenario::faults::strategy::Strategy;
+
+/// One kind of run.
+pub(super) struct Row {
+    /// `None` leaves the choice to the seed. The row applies only if the test admits its strategy.
+    pub(super) strategy: Option<Strategy>,
+    /// A further condition.
+    pub(super) applies: fn(&Facts) -> bool,
+    /// Its share of the runs, beside the other rows that apply: in the first 64 runs of the command, and later.
+    pub(super) command: [u32; 2],
+    /// The same for a Rust test. Its first runs are plain seeds, because nothing is known of the system yet.
+    pub(super) rust: [u32; 2],
+    /// Its runs have these in turn, if the search has short runs.
+    pub(super) lengths: &'static [Length],
+    /// Completes its next run. Returns `None` if it has no more for now.
+    pub(super) next: fn(&mut Corpora, &Facts, &mut Draft) -> Option<()>,
+}
+
+/// A search first takes one run of each row that applies, in this order.
+pub(super) const ROWS: &[Row] = &[
+    // Plain seeds. Most of them get stalls as soon as code sites are known.
+    Row { applies: |facts| !facts.has_sites, rust: [16, 12], ..ROW },
+    Row { applies: |facts| facts.has_sites, rust: [2, 2], ..ROW },
+    Row {
+        applies: |facts| !facts.admits(Strategy::Bursts),
+        command: [24, 24],
+        lengths: &[Full, Brief, Middle, Brief],
+        ..ROW
+    },
+    Row { strategy: Some(Strategy::Bursts), command: [10, 8], lengths: &[Full, Brief, Middle, Brief], ..ROW },
+    Row {
+        strategy: Some(Strategy::PowerCut),
+        applies: |facts| facts.has_short_runs && facts.seen.has_disk_changes,
+        command: [22, 6],
+        lengths: &[Brief],
+        ..ROW
+    },
+    // A full run can afford other bursts before its last power cut.
+    Row { strategy: Some(Strategy::Bursts), applies: |facts| !facts.has_short_runs, command: [12, 6], ..ROW },
+    Row {
+        strategy: Some(Strategy::DiskFailure),
+        command: [24, 24],
+        lengths: &[Middle, Brief, Brief, Full],
+        ..ROW
+    },
+    Row { strategy: Some(Strategy::Chain), command: [2, 4], lengths: &[Middle, Full], ..ROW },
+    // Few aimed chains meet all their moments, so a long search needs many.
+    Row {
+        strategy: Some(Strategy::AimedChain),
+        applies: |facts| facts.has_leader,
+        command: [1, 18],
+        rust: [1, 8],
+        ..ROW
+    },
+    Row { strategy: Some(Strategy::Dense), command: [2, 3], lengths: &[Brief, Middle, Brief, Full], ..ROW },
+    Row {
+        applies: |facts| facts.has_sites,
+        command: [10, 12],
+        rust: [12, 9],
+        lengths: &[Middle, Brief, Brief, Middle, Full],
+        next: |corpora, _, draft| corpora.sites.choose().map(|sites| draft.sites = sites),
+        ..ROW
+    },
+    Row {
+        strategy: Some(Strategy::StallCrashes),
+        applies: |facts| facts.has_sites,
+        command: [6, 32],
+        rust: [2, 1],
+        lengths: &[Middle],
+        next: |corpora, _, draft| {
+            let (crashes, sites) = corpora.sites.choose_with_crashes()?;
+            draft.variant = crashes as u64;
+            draft.sites = sites;
+            Some(())
+        },
+    },
+    // A branch has the strategy and the length of the run that it continues.
+    Row {
+        command: [4, 10],
+        rust: [16, 12],
+        next: |corpora, _, draft| corpora.branches.pop_front().map(|branch| draft.branch = Some(branch)),
+        ..ROW
+    },
+];
+
+const ROW: Row = Row {
+    strategy: None,
+    applies: |_| true,
+    command: [0; 2],
+    rust: [0; 2],
+    lengths: &[Full],
+    next: |_, _, _| Some(()),
+};
