@@ -71,14 +71,15 @@ impl<'a> Report<'a> {
         {
             let _ = writeln!(text, "the test command {} ended in no run", command.name);
         }
+        let _ = write!(text, "{known_text}{}", tally::faults_text(&findings.tally));
         let _ = match self.doubt() {
-            Some(reason) => writeln!(text, "{known_text}\nINCONCLUSIVE: {reason}"),
+            Some(reason) => writeln!(text, "\nINCONCLUSIVE: {reason}"),
             None if causes.is_empty() => {
                 let whole = findings.whole_runs;
                 let runs = if whole < findings.runs { format!("{whole} of {runs}") } else { runs };
-                writeln!(text, "{known_text}\nPASSED: {runs} checked {}", checked.join(", "))
+                writeln!(text, "\nPASSED: {runs} checked {}", checked.join(", "))
             }
-            None => writeln!(text, "{known_text}\nFAILED: {} of {runs}", self.failed_runs()),
+            None => writeln!(text, "\nFAILED: {} of {runs}", self.failed_runs()),
         };
         for Cause { run, count, .. } in causes {
             let _ = writeln!(text, "  {count} x {}\n      {}", headline(run), self.command(run));
@@ -128,6 +129,7 @@ impl<'a> Report<'a> {
             "causes": self.causes().map(cause).collect::<Value>(),
             "known": known.map(|(text, it)| json!({ "text": text, "runs": it.runs, "message": it.example })).collect::<Value>(),
             "properties": self.properties().map(property).collect::<Value>(),
+            "faults": tally::faults_json(&counters),
             "strategies": tally::strategies_json(&counters),
             "notes": notes.filter(|line| !line.is_empty()).collect::<Value>(),
         });

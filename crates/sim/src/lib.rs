@@ -136,6 +136,7 @@ pub mod command {
     pub use crate::campaign::search::tally::{StrategyTally, Tally};
     pub use crate::campaign::verdict::{KnownCause, Property, PropertyStatus, Verdict};
     pub use crate::disk::{ImageEntry, ImageKind, Loss};
+    pub use crate::kernel::fault_log::effects::Effect;
     pub use crate::report::{ExportedDisk, Shortfalls, prepare_export, write_entries};
     pub use crate::run::inspection::Inspection;
     pub use crate::run::listener::{Listener, LogLine};

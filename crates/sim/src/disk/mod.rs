@@ -43,6 +43,7 @@ use samestep_provider_traits::{Access, Alignment, OpenOptions};
 use crate::kernel::Down;
 use crate::kernel::changes::FileClass;
 use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::fault_log::effects::Effect;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
 use crate::wall_clock::Clocks;
@@ -280,6 +281,7 @@ impl Disks {
                 let kind = if is_power_cut { drawn } else { CrashKind::Clean };
                 if is_power_cut {
                     kernel.progress.power_cut(node);
+                    kernel.faults.note_effect(node, Effect::PowerCut);
                 }
                 self.nodes[node.0 as usize].crash(kernel, &mut self.corruption, kind);
                 self.crash_volumes(kernel, clocks, node, kind);

@@ -29,6 +29,7 @@ pub use crate::kernel::node::{Down, NodeId};
 use crate::kernel::coverage::Coverage;
 use crate::kernel::event_queue::{EventId, Queue};
 use crate::kernel::fault_arrivals::Spared;
+use crate::kernel::fault_log::effects::Effect;
 use crate::kernel::fault_log::incident::OnIncident;
 use crate::kernel::fault_log::{FaultFamily, FaultLog};
 use crate::kernel::progress::Progress;
@@ -188,6 +189,20 @@ impl<E> Kernel<E> {
         node: Option<NodeId>,
         detail: impl FnOnce() -> String,
     ) {
+        self.fault_as(Effect::of(family), family, node, detail);
+    }
+
+    /// Like [`Self::fault`], with another effect than that of its family.
+    pub(crate) fn fault_as(
+        &mut self,
+        effect: Option<Effect>,
+        family: FaultFamily,
+        node: Option<NodeId>,
+        detail: impl FnOnce() -> String,
+    ) {
+        if let Some((node, effect)) = node.zip(effect) {
+            self.faults.note_effect(node, effect);
+        }
         self.faults.acted(self.now, family, node, detail);
         let node = u64::from(node.map_or(u32::MAX, |node| node.0));
         self.record([u64::from(b'F'), family as u64, node, 0], || Traced::Fault { family });

@@ -7,6 +7,7 @@ use super::link::{Gate, LinkId, Stop};
 use super::{NetDue, Network};
 use crate::kernel::Kernel;
 use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::fault_log::effects::Effect;
 use crate::net::message_rules::PendingMessage;
 use crate::net::tcp::backoff::DATA_TIMEOUT;
 use crate::net::tcp::connection::{EndId, SegmentKind, TcpSegment, TcpState};
@@ -188,6 +189,7 @@ impl Network {
     fn freeze<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, id: EndId, stop: Stop) {
         let connection = self.connections.get_mut(id.connection).expect("the connection must exist");
         let (node, number) = (connection.end(id.side).node, connection.number);
+        let receiver = connection.end(id.side.other()).node;
         // An end that vanished does not retransmit.
         if matches!(connection.end(id.side).tcp_state, TcpState::Vanished { .. }) {
             self.drop_segments(kernel, id);
@@ -199,6 +201,7 @@ impl Network {
         flow.stopped_at = backs_off.then_some(kernel.now);
         let bytes: u64 = flow.segments.iter().map(|segment| u64::from(segment.bytes)).sum();
         if stop == Stop::Partition {
+            kernel.faults.note_effect(receiver, Effect::Partition);
             kernel.fault(FaultFamily::Partition, Some(node), || {
                 format!("connection {number}: {bytes} bytes cannot reach the other end")
             });

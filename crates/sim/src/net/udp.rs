@@ -13,6 +13,7 @@ use super::socket_table::SocketTable;
 use super::{NetDue, Network};
 use crate::kernel::event_queue::EventId;
 use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::fault_log::effects::Effect;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId, Wait};
 use crate::net::message_rules::PendingMessage;
@@ -269,6 +270,7 @@ impl Network {
                 return;
             }
             Gate::Closed(_) => {
+                kernel.faults.note_effect(link.from, Effect::Partition);
                 kernel.fault(FaultFamily::Partition, Some(node), || format!("message {message} lost"));
                 self.drop_datagram(kernel, slot);
                 return;

@@ -17,6 +17,7 @@ use crate::assertions::{apply_check, apply_message, forward_checks};
 use crate::failure::record::Record;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::fault_log::effects::Effect;
 use crate::kernel::fault_log::incident::Happened;
 use crate::kernel::task_waker::WorldId;
 use crate::random::choice::ChoiceFamily;
@@ -231,9 +232,14 @@ impl Simulator for NodeHandle {
         enter(self.world, |core| {
             let kernel = &mut core.kernel;
             match action {
-                SiteAction::Stall(_) => kernel.fault(FaultFamily::Pause, self.node, || text.clone()),
+                SiteAction::Stall(_) => {
+                    kernel.fault_as(Some(Effect::Stall), FaultFamily::Pause, self.node, || text.clone());
+                }
                 // An event of this family would mean that the node went down.
                 SiteAction::Kill => {
+                    if let Some(node) = self.node {
+                        kernel.faults.note_effect(node, Effect::ChildKill);
+                    }
                     kernel.faults.acted(kernel.now, FaultFamily::Crash, self.node, || text.clone());
                 }
             }

@@ -1,8 +1,9 @@
-//! Counts the runs of a search by their strategies.
+//! Counts the runs of a search by their strategies, and by the faults that have acted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::kernel::fault_log::effects::Effect;
 use crate::run::request::Outcome;
 
 /// The counters of a search. They do not depend on the number of cores.
@@ -10,6 +11,8 @@ use crate::run::request::Outcome;
 pub struct Tally {
     /// By the name of the strategy.
     pub strategies: BTreeMap<&'static str, StrategyTally>,
+    /// For each service and each kind of fault, the number of runs in which one has acted.
+    pub faults: BTreeMap<String, BTreeMap<Effect, usize>>,
 }
 
 /// The runs of one strategy.
@@ -32,5 +35,11 @@ impl Tally {
         strategy.failed_runs += usize::from(outcome.failure().is_some());
         strategy.events += outcome.report.events;
         strategy.time = strategy.time.saturating_add(outcome.simulated_time());
+        for (service, effects) in outcome.summary.iter().flat_map(|summary| &summary.effects) {
+            let counts = self.faults.entry(service.clone()).or_default();
+            for (effect, has_acted) in effects {
+                *counts.entry(*effect).or_default() += usize::from(*has_acted);
+            }
+        }
     }
 }

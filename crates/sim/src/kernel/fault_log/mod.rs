@@ -4,6 +4,7 @@
 //! rolled or scheduled are not logged. An enabled family with a count of 0 therefore tested nothing, and is
 //! reported.
 
+pub(crate) mod effects;
 pub(crate) mod incident;
 
 use std::fmt;
@@ -221,6 +222,8 @@ impl FaultEvent {
 pub struct FaultLog {
     counts: [u64; FaultFamily::ALL.len()],
     events: Option<Vec<FaultEvent>>,
+    /// For each node, one bit per [`Effect`](effects::Effect).
+    effects: Vec<u32>,
     incidents: Vec<Incident>,
     /// The paths of disk events, with the numbers of those. Empty unless faults are kept.
     pub(crate) disk_paths: Vec<(u64, Arc<str>)>,
@@ -232,6 +235,7 @@ impl FaultLog {
         Self {
             counts: [0; FaultFamily::ALL.len()],
             events: None,
+            effects: Vec::new(),
             incidents: Vec::new(),
             disk_paths: Vec::new(),
         }

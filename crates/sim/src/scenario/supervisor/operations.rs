@@ -7,6 +7,7 @@ use super::process::{Role, State};
 use super::rules::Stage;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::fault_log::effects::Effect;
 
 /// The failures that a Compose file can ask for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,12 +28,11 @@ impl DiskFailure {
 
     /// Its name in a Compose file.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::FailedSync => "failed_fsync",
-            Self::Full => "full_disk",
-            Self::FlippedBit => "flipped_bit",
-            Self::Lost => "lost_disk",
-        }
+        self.effect().name()
+    }
+
+    pub(super) const fn effect(self) -> Effect {
+        Effect::of(self.family()).expect("each failure of a disk must be counted")
     }
 
     /// The family in which it is counted, if a program meets it.

@@ -10,6 +10,7 @@ use super::violation::{LAST_OUTPUT, Status, quoted};
 use super::{Inner, Supervisor, Uptimes};
 use crate::failure::known::Known;
 use crate::kernel::NodeId;
+use crate::kernel::fault_log::effects::Effect;
 use crate::kernel::fault_log::incident::Happened;
 use crate::scenario::cluster::MemberPlan;
 use crate::world::WorldState;
@@ -17,6 +18,8 @@ use crate::world::WorldState;
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Summary {
     pub(crate) evidence: Evidence,
+    /// For each service, the kinds of faults that the result shows, each with whether one has acted.
+    pub(crate) effects: Vec<(String, Vec<(Effect, bool)>)>,
     #[serde(skip)]
     pub(crate) uptimes: Uptimes,
     /// The time from readiness until the last client had ended. `None` without clients, or if one has not ended.
@@ -79,6 +82,7 @@ impl Supervisor {
             inner.final_uptimes.clone().unwrap_or_else(|| inner.uptimes(core.kernel.now.since_start()));
         Summary {
             evidence,
+            effects: inner.effects(core),
             uptimes,
             clients_end: inner.clients_end(),
             needs_reference: inner.needs_reference,
@@ -115,6 +119,15 @@ impl Inner {
             );
             core.diagnostics.warn(&format!("end of {name}"), &message);
         }
+    }
+
+    fn effects(&self, core: &WorldState) -> Vec<(String, Vec<(Effect, bool)>)> {
+        let mut shown = Effect::OF_PRESETS.to_vec();
+        shown.extend(self.settings.disk_failures.iter().map(|(failure, _)| failure.effect()));
+        let of_node =
+            |node: &NodeId| shown.iter().map(|it| (*it, core.kernel.faults.has_effect(*node, *it))).collect();
+        let names = self.settings.services.iter().map(|policy| policy.name.clone());
+        names.zip(self.nodes.iter().map(of_node)).collect()
     }
 
     fn evidence(&self) -> Evidence {
