@@ -1,6 +1,8 @@
 //! The features that a run reached, such as a check that passed or a sequence of disk calls.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::kernel::NodeId;
 
 /// The features of one run. Each is a hash.
 #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
@@ -18,10 +20,13 @@ pub(crate) struct Coverage {
 pub(crate) struct Seen {
     /// Whether a server has changed its disk after the setup.
     pub(crate) has_disk_changes: bool,
+    /// The servers to which a server of another kind has connected.
+    pub(crate) dependencies: BTreeSet<NodeId>,
 }
 
 impl Seen {
     pub(crate) fn absorb(&mut self, other: &Self) {
+        self.dependencies.extend(&other.dependencies);
         self.has_disk_changes |= other.has_disk_changes;
     }
 }

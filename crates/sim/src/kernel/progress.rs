@@ -205,10 +205,15 @@ impl Progress {
         if let Some(server) = server_mut(&mut self.members, to) {
             server.connects += u64::from(from != to);
         }
-        let ends = self.members.get_disjoint_mut([from.0 as usize, to.0 as usize]);
-        if let Ok([Member::Client { awaits_answer }, Member::Server(_)]) = ends {
-            *awaits_answer = true;
-            self.work.connects += 1;
+        match self.members.get_disjoint_mut([from.0 as usize, to.0 as usize]) {
+            Ok([Member::Client { awaits_answer }, Member::Server(_)]) => {
+                *awaits_answer = true;
+                self.work.connects += 1;
+            }
+            Ok([Member::Server(caller), Member::Server(server)]) if caller.group != server.group => {
+                self.seen.dependencies.insert(to);
+            }
+            _ => {}
         }
     }
 

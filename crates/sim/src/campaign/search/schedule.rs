@@ -4,16 +4,16 @@
 //! system busy, as in a storm of retries, does not become rare for that reason.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::time::Duration;
 
-use super::branches::Corpus;
+use super::branches::{Corpus, index};
 use super::code_sites::SiteCorpus;
-use super::outlines::{Lengths, Starts};
+use super::outlines::{Length, Lengths, Starts};
 use super::table::{ROWS, Row};
 use crate::campaign::replay_line::Replay;
 use crate::kernel::NodeId;
 use crate::kernel::coverage::Seen;
 use crate::random::choice::{Tape, branch_key};
+use crate::random::stream::Stream;
 use crate::run::outline::Outline;
 use crate::run::request::Outcome;
 use crate::scenario::faults::plan::Parts;
@@ -25,6 +25,8 @@ pub(super) struct Schedule {
     /// `None` in a Rust test, whose runs are full and have their own starts.
     pub(super) starts: Option<Starts>,
     lengths: Lengths,
+    /// Selects the first target of each row. So other master seeds reach the targets that a short search leaves out.
+    offset: usize,
     /// One for each row.
     counters: Vec<Counter>,
     /// The lowest position of the rows that have applied last. A row that begins to apply starts there.
@@ -53,9 +55,12 @@ pub(super) struct Corpora {
 
 /// A run that its row can still change.
 pub(super) struct Draft {
+    /// Number of earlier runs of its row, or of those with its target.
+    pub(super) turn: usize,
+    offset: usize,
     pub(super) target: NodeId,
     pub(super) variant: u64,
-    pub(super) length: Option<Duration>,
+    pub(super) lengths: &'static [Length],
     pub(super) sites: Tape,
     /// Replaces all the above.
     pub(super) branch: Option<Replay>,
@@ -76,7 +81,16 @@ impl Schedule {
             sites: SiteCorpus::new(master_seed),
         };
         let facts = Facts { has_short_runs: lengths.shortest().is_some(), ..Facts::default() };
-        Self { facts, corpora, starts, lengths, counters: vec![Counter::default(); ROWS.len()], position: 0 }
+        let offset = index(&mut Stream::from_seed(master_seed).fork("targets"), 1 << 16);
+        Self {
+            facts,
+            corpora,
+            starts,
+            lengths,
+            offset,
+            counters: vec![Counter::default(); ROWS.len()],
+            position: 0,
+        }
     }
 
     pub(super) fn learn(&mut self, replay: &Replay, outcome: &Outcome) {
@@ -129,12 +143,12 @@ impl Schedule {
     }
 
     fn run_of(&mut self, row: &Row, turn: usize, seed: u64) -> Option<Replay> {
-        let length = self.lengths.get(row.lengths[turn % row.lengths.len()]);
-        let mut draft = Draft { target: NodeId(0), variant: 0, length, sites: Tape::new(), branch: None };
+        let (lengths, offset) = (row.lengths, self.offset);
+        let mut draft =
+            Draft { turn, offset, target: NodeId(0), variant: 0, lengths, sites: Tape::new(), branch: None };
         (row.next)(&mut self.corpora, &self.facts, &mut draft)?;
-        let Draft { target, variant, length, sites: mut tape, branch: None } = draft else {
-            return draft.branch;
-        };
+        let length = self.lengths.get(draft.lengths[draft.turn % draft.lengths.len()]);
+        let Draft { target, variant, sites: mut tape, branch: None, .. } = draft else { return draft.branch };
         if let Some(strategy) = row.strategy {
             tape.extend(Assignment { target, variant, ..Assignment::new(strategy) }.tape());
         }
@@ -145,7 +159,24 @@ impl Schedule {
     }
 }
 
+impl Draft {
+    /// Gives each of `targets` a run in turn. The variant counts the rounds. Returns `None` if there is no target.
+    pub(super) fn aim_at(&mut self, targets: impl Iterator<Item = NodeId>) -> Option<()> {
+        let targets: Vec<NodeId> = targets.collect();
+        self.target = targets[(self.offset + self.turn).checked_rem(targets.len())?];
+        self.turn /= targets.len();
+        self.variant = self.turn as u64;
+        Some(())
+    }
+}
+
 impl Facts {
+    /// One server of each cluster on which other servers depend, or of each other cluster.
+    pub(super) fn clusters(&self, are_dependencies: bool) -> impl Iterator<Item = NodeId> {
+        let is_dependency = |cluster: &[NodeId]| cluster.iter().any(|it| self.seen.dependencies.contains(it));
+        self.parts.clusters.iter().filter(move |it| is_dependency(it) == are_dependencies).map(|it| it[0])
+    }
+
     pub(super) fn learn(&mut self, outcome: &Outcome) {
         self.admitted.extend(&outcome.admitted);
         self.parts.clone_from(&outcome.parts);

@@ -42,6 +42,21 @@ pub(super) const ROWS: &[Row] = &[
     // A full run can afford other bursts before its last power cut.
     Row { strategy: Some(Strategy::Bursts), applies: |facts| !facts.has_short_runs, command: [12, 6], ..ROW },
     Row {
+        strategy: Some(Strategy::Victim),
+        command: [12, 16],
+        rust: [3, 2],
+        lengths: &[Full, Full, Middle, Full, Full],
+        next: |_, facts, draft| draft.aim_at(facts.clusters(true)),
+        ..ROW
+    },
+    Row {
+        strategy: Some(Strategy::Victim),
+        command: [5, 4],
+        lengths: &[Full, Middle, Middle],
+        next: |_, facts, draft| draft.aim_at(facts.clusters(false)),
+        ..ROW
+    },
+    Row {
         strategy: Some(Strategy::DiskFailure),
         command: [24, 24],
         lengths: &[Middle, Brief, Brief, Full],

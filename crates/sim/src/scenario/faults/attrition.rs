@@ -6,6 +6,7 @@ use std::time::Duration;
 use samestep_provider_traits::TimeProvider;
 use samestep_provider_traits::workload::Role;
 
+use crate::kernel::NodeId;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::setters::setters;
 use crate::providers::SimTimeProvider;
@@ -154,6 +155,13 @@ impl Limits {
     /// The indices of all servers that faults may hit.
     pub(super) fn servers(&self, cluster: &Cluster) -> Vec<usize> {
         (0..cluster.len()).filter(|index| self.attrition.applies_to(cluster.peer(*index))).collect()
+    }
+
+    /// Those of them that are of one kind with the server on `node`. `None` if there are none.
+    pub(super) fn cluster_of(&self, cluster: &Cluster, node: NodeId) -> Option<Vec<usize>> {
+        let (index, mut servers) = (cluster.index_of_node(node)?, self.servers(cluster));
+        servers.retain(|other| cluster.are_alike(*other, index));
+        (!servers.is_empty()).then_some(servers)
     }
 
     /// The servers that a fault of the member at `index` hits. `None` if the member cannot be hit now.

@@ -8,6 +8,7 @@ use super::strategies::Script;
 use super::strategies::bursts::Bursts;
 use super::strategies::chain::Chain;
 use super::strategies::pace::{Pace, RECOVERY_MIN};
+use super::strategies::victim::Victim;
 use super::strategy::{Assignment, Strategy};
 use crate::kernel::fault_log::FaultFamily;
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
@@ -30,6 +31,12 @@ impl Chaos {
             Strategy::Chain | Strategy::AimedChain => is_swarm && self.admits_chains(parts),
             Strategy::StallCrashes => may_crash && parts.has_servers,
             Strategy::DiskFailure => parts.has_disk_failures,
+            Strategy::Victim => {
+                is_swarm
+                    && self.has_usual_times()
+                    && parts.clusters.len() > usize::from(!self.is_datacenter())
+                    && self.outages().is_some_and(|it| !it.families.is_empty())
+            }
             // Other entries of the tape select these.
             Strategy::Stalls | Strategy::CrashPoint => false,
         }
@@ -71,7 +78,7 @@ impl Chaos {
         parts: &Parts,
         dense: &mut Faults,
     ) -> Option<Script> {
-        let Assignment { strategy, variant, is_final, .. } = dense.assignment;
+        let Assignment { strategy, target, variant, is_final } = dense.assignment;
         let script = match strategy {
             Strategy::Plain
             | Strategy::Dense
@@ -100,6 +107,12 @@ impl Chaos {
                 strategy,
             }),
             Strategy::StallCrashes => Script::StallCrashes(StallCrashes::of(variant), self.outages()?),
+            Strategy::Victim => Script::Victim(Victim {
+                outages: self.outages()?,
+                target,
+                variant,
+                has_long_outages: self.is_datacenter(),
+            }),
         };
         // No other drawn fault stops or delays a program.
         dense.latency = None;
@@ -133,11 +146,16 @@ impl Chaos {
         }
     }
 
-    fn admits_chains(&self, parts: &Parts) -> bool {
-        // A swarm keeps to its usual times, and a chain cannot keep to those that a test sets.
+    /// A swarm keeps to the times of its attrition, which only bursts can do if the test has set them.
+    fn has_usual_times(&self) -> bool {
         let times = |it: &Attrition| (it.every.clone(), it.recovery.clone(), it.pause_duration.clone());
-        let has_times = |it| self.is_datacenter() || times(it) == times(&Attrition::default());
-        self.attrition.as_ref().is_some_and(has_times)
+        self.attrition
+            .as_ref()
+            .is_some_and(|it| self.is_datacenter() || times(it) == times(&Attrition::default()))
+    }
+
+    fn admits_chains(&self, parts: &Parts) -> bool {
+        self.has_usual_times()
             && self.duration >= RECOVERY_MIN
             && parts.clusters.iter().any(|cluster| cluster.len() >= Chain::size_min(!self.is_datacenter()))
     }
@@ -149,6 +167,7 @@ impl Chaos {
             (FaultFamily::Crash, attrition.crash > 0),
             (FaultFamily::Pause, attrition.pause > 0),
             (FaultFamily::GracefulReboot, attrition.graceful > 0),
+            (FaultFamily::DiskStall, self.storage.is_none() && self.is_datacenter()),
         ]);
         Some(Outages {
             families,

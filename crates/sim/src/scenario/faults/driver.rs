@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::decider::Decider;
 use super::events::next_fired;
 use crate::kernel::triggers::{Arming, Fired, Risk};
-use crate::random::choice::ChoiceFamily;
+use crate::random::choice::{Chance, ChoiceFamily};
 use crate::scenario::cluster::Cluster;
 use crate::scenario::race::{Either, race};
 use crate::world::{WorldState, enter};
@@ -33,6 +33,16 @@ pub(super) enum Site {
 }
 
 impl Driver {
+    /// Waits until a fault is `due`, and begins its section. Returns whether it happens, so that shrinking can remove it.
+    pub(super) async fn begins_fault(&self, section: u64, due: Duration) -> Option<bool> {
+        if due > self.now()? {
+            self.sleep_until(due).await?;
+        }
+        self.begin_section(section)?;
+        (self.on_burst)(section);
+        self.decider(Site::Burst).happens(Chance::ALWAYS)
+    }
+
     /// Waits for a server that confirms work while it has an unsynced write. After half of `limit`, waits for a sync.
     pub(super) async fn next_unsynced_write(&self, limit: Duration) -> Option<Fired> {
         let began_at = self.now()?;

@@ -131,7 +131,7 @@ impl Outages {
         self.crash(decider, &[Clean], &servers, &self.short_downtime()).await
     }
 
-    async fn cut_power(
+    pub(super) async fn cut_power(
         &self,
         decider: &Decider<'_>,
         fired: Option<Fired>,
@@ -149,7 +149,7 @@ impl Outages {
     }
 
     /// Crashes the servers at one instant, each in one of the ways in `kinds`. Each boots again after its own time.
-    async fn crash(
+    pub(super) async fn crash(
         &self,
         decider: &Decider<'_>,
         kinds: &[CrashKind],
@@ -200,7 +200,7 @@ impl Outages {
 }
 
 /// The server of the event `fired`, or else the one that clients use, or else any of `servers`.
-fn focus(decider: &Decider<'_>, servers: &[usize], fired: Option<Fired>) -> Option<usize> {
+pub(super) fn focus(decider: &Decider<'_>, servers: &[usize], fired: Option<Fired>) -> Option<usize> {
     let cluster = decider.cluster();
     let drawn = servers[decider.index(servers.len())?];
     let last_answerer = cluster.world()?.shared.core.borrow().kernel.progress.last_answerer;
@@ -209,7 +209,7 @@ fn focus(decider: &Decider<'_>, servers: &[usize], fired: Option<Fired>) -> Opti
 }
 
 /// Separates the servers at `indices` from the others for `time`.
-async fn partition(decider: &Decider<'_>, indices: &[usize], time: Duration) -> Option<()> {
+pub(super) async fn partition(decider: &Decider<'_>, indices: &[usize], time: Duration) -> Option<()> {
     let cluster = decider.cluster();
     let mut side: Vec<NodeId> = indices.iter().map(|index| cluster.node(*index)).collect();
     let others = |role| nodes_with(cluster, role).into_iter().filter(|node| !side.contains(node));

@@ -170,7 +170,7 @@ impl Faults {
         on_burst: Box<dyn Fn(u64)>,
     ) {
         let Some(world) = &cluster.world() else { return };
-        if let Some(supervisor) = supervisor {
+        if let Some(supervisor) = supervisor.filter(|_| !self.assignment.strategy.is_single()) {
             self.on.extend(supervisor.disk_failures().iter().map(|(failure, _)| failure.family()));
             let prefers_no_others = operator::start(world, cluster, supervisor, chaos);
             if prefers_no_others && !self.assignment.is_final {

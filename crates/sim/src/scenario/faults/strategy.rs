@@ -20,6 +20,7 @@ pub(crate) enum Strategy {
     StallCrashes = 11,
     DiskFailure = 12,
     CrashPoint = 13,
+    Victim = 14,
 }
 
 /// The strategy of one run. If the search has not put one on the tape, the seed draws it.
@@ -46,7 +47,13 @@ impl Strategy {
         (Self::StallCrashes, "stall-crashes"),
         (Self::DiskFailure, "disk-failure"),
         (Self::CrashPoint, "crash-point"),
+        (Self::Victim, "victim"),
     ];
+
+    /// Whether it makes one thing fail. Its runs have no upgrade and no failure of a disk, which restart other servers.
+    pub(super) const fn is_single(self) -> bool {
+        matches!(self, Self::Victim)
+    }
 
     pub(crate) fn name(self) -> &'static str {
         Self::ALL.iter().find(|(other, _)| *other == self).expect("each strategy must have a name").1

@@ -7,6 +7,7 @@ pub(crate) mod crash_point;
 mod disk_failure;
 pub(crate) mod pace;
 mod stall_crash;
+pub(super) mod victim;
 
 use super::driver::Driver;
 use super::outage::Outages;
@@ -15,6 +16,7 @@ use crate::world::SimWorld;
 use crate::world::nodes::code_sites::StallCrashes;
 use bursts::Bursts;
 use chain::Chain;
+use victim::Victim;
 
 /// A strategy that needs a task, with its settings.
 #[derive(Debug)]
@@ -22,6 +24,7 @@ pub(super) enum Script {
     Bursts(Box<Bursts>),
     Chain(Chain),
     StallCrashes(StallCrashes, Outages),
+    Victim(Victim),
 }
 
 impl Script {
@@ -40,6 +43,7 @@ impl Script {
             Self::Bursts(bursts) => bursts.run(driver).await,
             Self::Chain(chain) => driver.run_chain(chain).await,
             Self::StallCrashes(_, outages) => driver.crash_after_stalls(outages).await,
+            Self::Victim(it) => it.run(driver).await,
         }
     }
 }
