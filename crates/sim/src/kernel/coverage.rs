@@ -22,10 +22,13 @@ pub(crate) struct Seen {
     pub(crate) has_disk_changes: bool,
     /// The servers to which a server of another kind has connected.
     pub(crate) dependencies: BTreeSet<NodeId>,
+    /// Whether a node has connected to another.
+    pub(crate) has_connections: bool,
 }
 
 impl Seen {
     pub(crate) fn absorb(&mut self, other: &Self) {
+        self.has_connections |= other.has_connections;
         self.dependencies.extend(&other.dependencies);
         self.has_disk_changes |= other.has_disk_changes;
     }

@@ -202,6 +202,7 @@ impl Progress {
     }
 
     pub(crate) fn connect(&mut self, from: NodeId, to: NodeId) {
+        self.seen.has_connections |= from != to;
         if let Some(server) = server_mut(&mut self.members, to) {
             server.connects += u64::from(from != to);
         }

@@ -251,9 +251,7 @@ impl<E> Kernel<E> {
     #[cold]
     fn fire(&mut self, class: u64, fired: Fired, one_in: u32) {
         let chance = Chance::one_in(1, one_in);
-        // Each class counts its own decisions, so a shrunk run can keep a fault while it changes other code paths.
-        let offset = u32::try_from(scale(class, u64::from(SITES - 1))).unwrap_or(0);
-        if self.choices.happens(ChoiceFamily::Event, fault_site(fired.node) + 1 + offset, chance) {
+        if self.choices.happens(ChoiceFamily::Event, class_site(fired.node, class), chance) {
             self.triggers.fired.push_back(fired);
             if self.triggers.arming != Arming::Always {
                 self.triggers.arming = Arming::Off;
@@ -267,6 +265,11 @@ impl<E> Kernel<E> {
 /// The site of the decisions on the kind and the duration of the faults of `node`. Those of its classes follow it.
 pub(crate) const fn fault_site(node: NodeId) -> u32 {
     node.0 * SITES
+}
+
+/// Each class counts its own decisions, so a shrunk run can keep a fault while it changes other code paths.
+pub(crate) fn class_site(node: NodeId, class: u64) -> u32 {
+    fault_site(node) + 1 + u32::try_from(scale(class, u64::from(SITES - 1))).unwrap_or(0)
 }
 
 const fn increment(count: &mut u32) -> u32 {

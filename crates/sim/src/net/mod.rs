@@ -33,6 +33,7 @@ pub(crate) use nodes::Leaving;
 pub use partition::{Partition, PartitionId};
 pub(crate) use tcp::connection::EndId;
 pub(crate) use tcp::listen::{Accepted, ListenerId};
+pub(crate) use tcp::send_faults::SendFaults;
 pub(crate) use udp::SocketId;
 
 use crate::kernel::time::SimTime;
@@ -95,6 +96,7 @@ pub(crate) struct Network {
     pub(crate) calls: DelayedCalls,
     partitions: Partitions,
     faults: FaultSchedule,
+    pub(crate) send_faults: Option<Box<SendFaults>>,
     filter: MessageFilter,
     messages_sent: u64,
     /// Whether no fault ever closed, held or slowed anything, and no rule was set. Then nothing stops a segment.
@@ -123,6 +125,7 @@ impl Network {
             calls: DelayedCalls::default(),
             partitions: Partitions::default(),
             faults: FaultSchedule::default(),
+            send_faults: None,
             filter: MessageFilter::default(),
             messages_sent: 0,
             have_faults_ended: false,

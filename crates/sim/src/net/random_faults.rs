@@ -81,6 +81,8 @@ impl Network {
         self.end_slow_down();
         self.settings.end_faults();
         self.heal_all(kernel);
+        self.end_send_stalls(kernel);
+        self.send_faults = None;
         self.have_faults_ended = true;
         for end in self.connections.ends() {
             self.reset_if_severed(kernel, end);

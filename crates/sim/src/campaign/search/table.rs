@@ -42,6 +42,22 @@ pub(super) const ROWS: &[Row] = &[
     // A full run can afford other bursts before its last power cut.
     Row { strategy: Some(Strategy::Bursts), applies: |facts| !facts.has_short_runs, command: [12, 6], ..ROW },
     Row {
+        strategy: Some(Strategy::SendResets),
+        applies: |facts| facts.seen.has_connections,
+        command: [10, 12],
+        rust: [3, 2],
+        lengths: &[Middle, Brief, Brief, Brief],
+        ..ROW
+    },
+    Row {
+        strategy: Some(Strategy::SendStalls),
+        applies: |facts| facts.seen.has_connections,
+        command: [6, 4],
+        rust: [2, 1],
+        lengths: &[Middle, Full, Middle, Brief, Middle],
+        ..ROW
+    },
+    Row {
         strategy: Some(Strategy::Victim),
         command: [12, 16],
         rust: [3, 2],

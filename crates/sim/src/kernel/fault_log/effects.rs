@@ -17,6 +17,7 @@ pub enum Effect {
     Stall,
     Partition,
     Network,
+    Send,
     Clock,
     Disk,
     FailedSync,
@@ -36,6 +37,7 @@ impl Effect {
         Self::Stall,
         Self::Partition,
         Self::Network,
+        Self::Send,
         Self::Clock,
         Self::Disk,
     ];
@@ -51,6 +53,7 @@ impl Effect {
             Self::Stall => "stall",
             Self::Partition => "partition",
             Self::Network => "network",
+            Self::Send => "send",
             Self::Clock => "clock",
             Self::Disk => "disk",
             Self::FailedSync => "failed_fsync",

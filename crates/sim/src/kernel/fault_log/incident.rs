@@ -63,7 +63,7 @@ pub(crate) enum Happened {
     Healed {
         id: u64,
     },
-    /// A setting, an upgrade or a repair, as a sentence.
+    /// A setting, an upgrade, a repair or a rare fault, as a sentence.
     Operated(String),
     /// The time of chaos ended.
     FaultsEnded,

@@ -4,6 +4,7 @@ pub(super) mod backoff;
 pub(crate) mod connection;
 mod errors;
 pub(crate) mod listen;
+pub(super) mod send_faults;
 pub(crate) mod sender;
 pub(crate) mod stream;
 pub(crate) mod stream_faults;

@@ -153,7 +153,10 @@ impl Network {
             Ok(len_max) => len_max,
         };
         let mut count = len_max.min(bytes.len());
-        if self.settings.chaos.is_on {
+        if self.settings.chaos.is_on || self.send_faults.is_some() {
+            if self.send_faults.is_some() && self.send_with_fault(kernel, end, &bytes[..count]) {
+                return Poll::Ready(Ok(count));
+            }
             count = match self.write_faults(kernel, end, count) {
                 Ok(count) => count,
                 Err(kind) => return Poll::Ready(Err(kind)),

@@ -48,6 +48,7 @@ impl State {
             core.kernel.choices.stop_faults(true);
             core.disks.end_delays(core.kernel.now);
             core.network.end_slow_down();
+            core.network.end_send_stalls(&mut core.kernel);
             core.network.heal_all(&mut core.kernel);
         });
         let state = Rc::clone(self);

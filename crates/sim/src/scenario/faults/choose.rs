@@ -8,6 +8,7 @@ use super::strategies::Script;
 use super::strategies::bursts::Bursts;
 use super::strategies::chain::Chain;
 use super::strategies::pace::{Pace, RECOVERY_MIN};
+use super::strategies::sends::Sends;
 use super::strategies::victim::Victim;
 use super::strategy::{Assignment, Strategy};
 use crate::kernel::fault_log::FaultFamily;
@@ -37,6 +38,10 @@ impl Chaos {
                     && parts.clusters.len() > usize::from(!self.is_datacenter())
                     && self.outages().is_some_and(|it| !it.families.is_empty())
             }
+            Strategy::SendResets => {
+                is_swarm && self.network.is_none() && self.allows(FaultFamily::RandomClose)
+            }
+            Strategy::SendStalls => is_swarm && self.network.is_none() && self.allows(FaultFamily::Clog),
             // Other entries of the tape select these.
             Strategy::Stalls | Strategy::CrashPoint => false,
         }
@@ -112,6 +117,14 @@ impl Chaos {
                 target,
                 variant,
                 has_long_outages: self.is_datacenter(),
+            }),
+            Strategy::SendResets => Script::Sends(Sends { stall_max: None }),
+            Strategy::SendStalls => Script::Sends(Sends {
+                stall_max: Some(if self.is_datacenter() {
+                    self.duration / 4 * 3
+                } else {
+                    Attrition::default().pause_duration.end
+                }),
             }),
         };
         // No other drawn fault stops or delays a program.

@@ -21,6 +21,8 @@ pub(crate) enum Strategy {
     DiskFailure = 12,
     CrashPoint = 13,
     Victim = 14,
+    SendResets = 15,
+    SendStalls = 16,
 }
 
 /// The strategy of one run. If the search has not put one on the tape, the seed draws it.
@@ -48,11 +50,13 @@ impl Strategy {
         (Self::DiskFailure, "disk-failure"),
         (Self::CrashPoint, "crash-point"),
         (Self::Victim, "victim"),
+        (Self::SendResets, "send-resets"),
+        (Self::SendStalls, "send-stalls"),
     ];
 
     /// Whether it makes one thing fail. Its runs have no upgrade and no failure of a disk, which restart other servers.
     pub(super) const fn is_single(self) -> bool {
-        matches!(self, Self::Victim)
+        matches!(self, Self::Victim | Self::SendResets | Self::SendStalls)
     }
 
     pub(crate) fn name(self) -> &'static str {

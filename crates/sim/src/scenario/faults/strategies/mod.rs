@@ -6,6 +6,7 @@ pub(super) mod chain;
 pub(crate) mod crash_point;
 mod disk_failure;
 pub(crate) mod pace;
+pub(super) mod sends;
 mod stall_crash;
 pub(super) mod victim;
 
@@ -16,6 +17,7 @@ use crate::world::SimWorld;
 use crate::world::nodes::code_sites::StallCrashes;
 use bursts::Bursts;
 use chain::Chain;
+use sends::Sends;
 use victim::Victim;
 
 /// A strategy that needs a task, with its settings.
@@ -25,6 +27,7 @@ pub(super) enum Script {
     Chain(Chain),
     StallCrashes(StallCrashes, Outages),
     Victim(Victim),
+    Sends(Sends),
 }
 
 impl Script {
@@ -44,6 +47,7 @@ impl Script {
             Self::Chain(chain) => driver.run_chain(chain).await,
             Self::StallCrashes(_, outages) => driver.crash_after_stalls(outages).await,
             Self::Victim(it) => it.run(driver).await,
+            Self::Sends(it) => it.run(driver).await,
         }
     }
 }

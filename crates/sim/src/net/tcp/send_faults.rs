@@ -1,0 +1,178 @@
+//! Faults in the middle of a write: a prefix arrives, and then the connection is reset or stalls. Both ends live on.
+//!
+//! A write has a class: its link, and the magnitude of its size. Each class gets about as many faults. So heartbeats do
+//! not take them all, and the rare messages of a reconnect get some.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::connection::{EndId, SegmentKind, TcpState};
+use super::sender::Sender;
+use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::fault_log::effects::Effect;
+use crate::kernel::fault_log::incident::Happened;
+use crate::kernel::time::SimTime;
+use crate::kernel::triggers::class_site;
+use crate::kernel::{Kernel, NodeId};
+use crate::net::config::latency::duration_nanos;
+use crate::net::{NetDue, Network};
+use crate::random::choice::{Chance, ChoiceFamily};
+use crate::random::stream::combine;
+
+/// The faults at the sends of one run.
+#[derive(Debug)]
+pub(crate) struct SendFaults {
+    began_at: SimTime,
+    /// How long they act.
+    duration: Duration,
+    /// The mean number of faults in that time.
+    mean: u32,
+    /// The longest stall. `None` if connections are reset instead.
+    stall_max: Option<Duration>,
+    /// The number of writes per class.
+    counts: BTreeMap<u64, u64>,
+    /// The writing end of each fault so far, with the time until which its connection delivers nothing.
+    hits: Vec<(EndId, SimTime)>,
+}
+
+struct Hit {
+    /// Number of bytes that arrive in time.
+    prefix: usize,
+    stall: Option<Duration>,
+}
+
+impl SendFaults {
+    pub(crate) const fn new(
+        began_at: SimTime,
+        duration: Duration,
+        mean: u32,
+        stall_max: Option<Duration>,
+    ) -> Self {
+        Self { began_at, duration, mean, stall_max, counts: BTreeMap::new(), hits: Vec::new() }
+    }
+
+    /// Counts a write of `bytes`, and decides whether it has a fault.
+    fn decide<E>(&mut self, kernel: &mut Kernel<E>, [from, to]: [NodeId; 2], bytes: usize) -> Option<Hit> {
+        let class = combine(combine(from.0.into(), to.0.into()), bytes.ilog2().into());
+        let count = *self.counts.entry(class).and_modify(|count| *count += 1).or_insert(1);
+        let elapsed = kernel.now.since_start() - self.began_at.since_start();
+        let left = self.duration.checked_sub(elapsed).filter(|left| !left.is_zero())?;
+        // The writes of this class in the whole time, per fault that it should get.
+        let one_in = (self.duration.as_micros() * u128::from(count) * self.counts.len() as u128)
+            .checked_div(elapsed.as_micros() * u128::from(self.mean))?;
+        let chance = Chance::one_in(1, u32::try_from(one_in).unwrap_or(u32::MAX).max(ONE_IN_MIN));
+        let site = class_site(from, class);
+        kernel.choices.happens(ChoiceFamily::Event, site, chance).then_some(())?;
+
+        let mut pick = |bound: usize| {
+            usize::try_from(kernel.choices.pick(ChoiceFamily::Event, site, bound as u64))
+                .expect("a pick must be below its bound")
+        };
+        let prefix = match pick(5) {
+            0 | 1 => 0,
+            2 | 3 => 1 + pick(bytes - 1),
+            _ => bytes,
+        };
+        let stall = self
+            .stall_max
+            .map(|max| Duration::from_millis(STALL_MILLIS[pick(STALL_MILLIS.len())]).min(max).min(left));
+        Some(Hit { prefix, stall })
+    }
+}
+
+impl Network {
+    /// Decides whether this write has a fault. If so, accepts all of `bytes`, and returns `true`.
+    #[cold]
+    pub(super) fn send_with_fault<E: From<NetDue>>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        end: EndId,
+        bytes: &[u8],
+    ) -> bool {
+        let Some(faults) = self.send_faults.as_mut().filter(|it| it.hits.len() < FAULTS_MAX) else {
+            return false;
+        };
+        let connection = self.connections.get_mut(end.connection).expect("the connection must exist");
+        let nodes = [end, end.other()].map(|it| connection.end(it.side).node);
+        let is_healthy = connection.ends.iter().all(|it| it.is_owned && it.tcp_state == TcpState::Open)
+            && connection.flows.iter().all(|it| !it.is_frozen && !it.is_severed)
+            && faults.hits.iter().all(|(it, until)| it.connection != end.connection || *until < kernel.now);
+        if !is_healthy || connection.is_stable || nodes[0] == nodes[1] {
+            return false;
+        }
+        let Some(hit) = faults.decide(kernel, nodes, bytes.len()) else { return false };
+
+        let mut send = |kernel: &mut Kernel<E>, connection: &mut _, part: &[u8]| {
+            if !part.is_empty() {
+                let sender = Sender {
+                    links: &mut self.links,
+                    settings: &self.settings,
+                    messages_sent: &mut self.messages_sent,
+                };
+                sender.send(kernel, connection, end, SegmentKind::Data, part);
+            }
+        };
+        send(kernel, connection, &bytes[..hit.prefix]);
+        // No later segment arrives before this time. A reset comes first, and drops them.
+        let delivered_at = connection.flows.iter().map(|flow| flow.last_arrival).fold(kernel.now, Ord::max);
+        let until = delivered_at.after(hit.stall.unwrap_or(2 * RESET_DELAY));
+        connection.flows.iter_mut().for_each(|flow| flow.last_arrival = until);
+        send(kernel, connection, &bytes[hit.prefix..]);
+        faults.hits.push((end, until));
+        if hit.stall.is_none() {
+            let nanos = duration_nanos(delivered_at.since_start() + RESET_DELAY - kernel.now.since_start());
+            self.expect_reset(kernel, end, nanos);
+            self.expect_reset(kernel, end.other(), nanos);
+        }
+        self.log_send_fault(kernel, nodes, &hit, bytes.len());
+        true
+    }
+
+    /// Lets the connections that stall deliver their bytes now.
+    pub(crate) fn end_send_stalls<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
+        let Some(faults) = self.send_faults.as_ref().filter(|it| it.stall_max.is_some()) else { return };
+        let now = kernel.now;
+        for end in
+            faults.hits.iter().filter(|(_, until)| *until > now).flat_map(|(end, _)| [*end, end.other()])
+        {
+            let Some(connection) = self.connections.get_mut(end.connection) else { continue };
+            let flow = connection.flow_mut(end.side);
+            flow.last_arrival = now;
+            flow.segments.iter_mut().for_each(|segment| segment.arrival = now);
+            if let Some(event) = flow.due {
+                kernel.events.cancel(event);
+                flow.due = Some(kernel.schedule(0, NetDue::Arrive(end).into()));
+            }
+        }
+    }
+
+    /// The story has a sentence for each such fault, and not a summary of its family.
+    fn log_send_fault<E>(&self, kernel: &mut Kernel<E>, nodes: [NodeId; 2], hit: &Hit, bytes: usize) {
+        let text = || {
+            let [from, to] = nodes.map(|node| &self.interfaces[node].name);
+            let effect = hit
+                .stall
+                .map_or("is reset".to_owned(), |time| format!("stalls for {:.1} s", time.as_secs_f64()));
+            let unit = if bytes == 1 { "byte" } else { "bytes" };
+            format!(
+                "{to} gets {} of {bytes} {unit} from {from}, and then their connection {effect}",
+                hit.prefix
+            )
+        };
+        let family = if hit.stall.is_some() { FaultFamily::Clog } else { FaultFamily::RandomClose };
+        kernel.faults.acted(kernel.now, family, Some(nodes[0]), text);
+        kernel.incident(Some(nodes[0]), || Happened::Operated(text()));
+        for node in nodes {
+            kernel.faults.note_effect(node, Effect::Send);
+            kernel.faults.note_effect(node, Effect::Network);
+        }
+    }
+}
+
+/// Each is a little longer than a common timeout.
+const STALL_MILLIS: [u64; 8] = [600, 1_200, 2_400, 2_400, 3_600, 6_000, 6_000, 12_000];
+/// The time in which the receiver can read the prefix.
+const RESET_DELAY: Duration = Duration::from_millis(2);
+/// Most retries must succeed.
+const ONE_IN_MIN: u32 = 4;
+const FAULTS_MAX: usize = 20;
