@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::kernel::NodeId;
+use crate::kernel::triggers::DiskCalls;
 
 /// The features of one run. Each is a hash.
 #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
@@ -24,6 +25,17 @@ pub(crate) struct Seen {
     pub(crate) dependencies: BTreeSet<NodeId>,
     /// Whether a node has connected to another.
     pub(crate) has_connections: bool,
+    /// The sequences of disk calls during the workload. Only the run without faults of a Compose file has them.
+    #[serde(skip)]
+    pub(crate) steps: Option<BTreeMap<(NodeId, DiskCalls), Step>>,
+}
+
+/// The occurrences of a sequence of disk calls.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Step {
+    pub(crate) count: u64,
+    /// The seconds of the workload that had one.
+    pub(crate) seconds: BTreeSet<u64>,
 }
 
 impl Seen {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::kernel::coverage::Seen;
 use crate::kernel::time::SimTime;
 use crate::kernel::trace::DiskOperation;
-use crate::kernel::triggers::Risk;
+use crate::kernel::triggers::{DiskCalls, Risk};
 use crate::kernel::{Kernel, NodeId};
 
 /// The work of a run while faults acted.
@@ -156,6 +156,15 @@ impl Progress {
             DiskOperation::Write if server.confirmed_at == Some(now) => Some(Risk::Confirmation),
             DiskOperation::Sync if server.has_unsynced_write => Some(Risk::Sync),
             _ => None,
+        }
+    }
+
+    pub(super) fn note_step(&mut self, node: NodeId, calls: DiskCalls, now: SimTime) {
+        if let Some(steps) = self.seen.steps.as_mut().filter(|_| !self.is_in_setup && self.measured.is_none())
+        {
+            let step = steps.entry((node, calls)).or_default();
+            step.count += 1;
+            step.seconds.insert(elapsed(self.since, now).as_secs());
         }
     }
 

@@ -57,10 +57,28 @@ pub(crate) enum Arming {
     Unsynced(Risk),
     /// Only the events that their sources choose: changes and stalls.
     Reported,
+    /// The start of the last of these calls, on any node.
+    Calls(DiskCalls),
+    /// The start of any call that changes the disk of this node.
+    NextCall(NodeId),
     /// All events with classes, as if none had happened before. Disk calls have this rarity.
     Burst {
         rarity: u32,
     },
+}
+
+/// The kinds of three calls in a row that change a disk, one byte each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct DiskCalls(pub(crate) u32);
+
+impl DiskCalls {
+    pub(crate) fn ends_with(self, kinds: &[DiskOperation]) -> bool {
+        kinds.iter().any(|kind| self.0 & 0xff == 1 + *kind as u32)
+    }
+
+    pub(crate) fn has_only(self, kinds: &[DiskOperation]) -> bool {
+        [0, 8, 16].into_iter().all(|shift| Self(self.0 >> shift).ends_with(kinds))
+    }
 }
 
 /// The rarity of faults per [`Source`] with classes. 0 turns the source off.
@@ -153,7 +171,12 @@ impl Triggers {
             Arming::Always if !self.is_calm => (rarity, count),
             Arming::Always => (rarity, count.saturating_mul(calm)),
             Arming::Rare if source != Source::Send && count <= RARE_COUNT_MAX => (rarity, count * calm),
-            Arming::Rare | Arming::Unsynced(_) | Arming::Reported | Arming::Off => return None,
+            Arming::Rare
+            | Arming::Unsynced(_)
+            | Arming::Reported
+            | Arming::Calls(_)
+            | Arming::NextCall(_)
+            | Arming::Off => return None,
             Arming::Burst { rarity: of_disk } => {
                 let count = increment(self.burst_counts.entry((node, class)).or_default());
                 (if source == Source::Disk { of_disk } else { rarity }, count)
@@ -190,8 +213,14 @@ impl<E> Kernel<E> {
         history.disk_calls = pushed(history.disk_calls, 1 + operation as u8);
         history.events = pushed(history.events, 1 + operation as u8);
         let class = combine(DISK_CLASSES, history.disk_calls.into());
+        let (calls, fired) =
+            (DiskCalls(history.disk_calls), Fired { source: Source::Disk, node, peer: None });
+        self.progress.note_step(node, calls, self.now);
+        if [Arming::Calls(calls), Arming::NextCall(node)].contains(&self.triggers.arming) {
+            self.hand_over(fired);
+        }
         self.coverage.reach(class, self.choices.made());
-        self.trigger(class, Fired { source: Source::Disk, node, peer: None });
+        self.trigger(class, fired);
     }
 
     /// Handles a send. Its class is the magnitude of its size, and the two disk calls or sends before it.
@@ -235,9 +264,7 @@ impl<E> Kernel<E> {
     /// Handles an event that its source has chosen.
     pub(crate) fn report(&mut self, fired: Fired) {
         if self.triggers.arming == Arming::Reported {
-            self.triggers.fired.push_back(fired);
-            let waker = self.triggers.waker.take();
-            self.wake(waker);
+            self.hand_over(fired);
         }
     }
 
@@ -252,13 +279,18 @@ impl<E> Kernel<E> {
     fn fire(&mut self, class: u64, fired: Fired, one_in: u32) {
         let chance = Chance::one_in(1, one_in);
         if self.choices.happens(ChoiceFamily::Event, class_site(fired.node, class), chance) {
-            self.triggers.fired.push_back(fired);
-            if self.triggers.arming != Arming::Always {
-                self.triggers.arming = Arming::Off;
-            }
-            let waker = self.triggers.waker.take();
-            self.wake(waker);
+            self.hand_over(fired);
         }
+    }
+
+    /// Passes the event to the task that injects the faults.
+    fn hand_over(&mut self, fired: Fired) {
+        self.triggers.fired.push_back(fired);
+        if !matches!(self.triggers.arming, Arming::Always | Arming::Reported) {
+            self.triggers.arming = Arming::Off;
+        }
+        let waker = self.triggers.waker.take();
+        self.wake(waker);
     }
 }
 

@@ -139,6 +139,7 @@ impl Selection {
         site_faults.crashes = self.faults.stall_crashes();
         core.chaos_time = self.length.or(self.duration());
         core.programs.sites = CodeSites::new(request.seed, site_faults, request.is_survey);
+        core.kernel.progress.seen.steps = self.has_plain_answers.then(BTreeMap::new);
         if has_containers {
             core.use_containers();
         }

@@ -5,6 +5,7 @@ mod code_sites;
 mod explain;
 pub(super) mod outlines;
 mod schedule;
+mod steps;
 mod table;
 pub(crate) mod tally;
 pub(super) mod work;
@@ -59,6 +60,7 @@ impl Prelude {
         let mut schedule =
             Schedule::new(master_seed, Some(Starts::new(master_seed, has_settings)), self.lengths.clone());
         schedule.facts.learn(&self.without_faults);
+        schedule.corpora.steps = steps::plan(&self.without_faults, &self.lengths);
         schedule
     }
 }

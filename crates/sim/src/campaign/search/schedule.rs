@@ -8,6 +8,7 @@ use std::collections::{BTreeSet, VecDeque};
 use super::branches::{Corpus, index};
 use super::code_sites::SiteCorpus;
 use super::outlines::{Length, Lengths, Starts};
+use super::steps::PlannedStep;
 use super::table::{ROWS, Row};
 use crate::campaign::replay_line::Replay;
 use crate::kernel::NodeId;
@@ -51,6 +52,7 @@ pub(super) struct Corpora {
     /// The unused branches of this generation.
     pub(super) branches: VecDeque<Replay>,
     pub(super) sites: SiteCorpus,
+    pub(super) steps: Vec<PlannedStep>,
 }
 
 /// A run that its row can still change.
@@ -79,6 +81,7 @@ impl Schedule {
             features: Corpus::new(master_seed),
             branches: VecDeque::new(),
             sites: SiteCorpus::new(master_seed),
+            steps: Vec::new(),
         };
         let facts = Facts { has_short_runs: lengths.shortest().is_some(), ..Facts::default() };
         let offset = index(&mut Stream::from_seed(master_seed).fork("targets"), 1 << 16);

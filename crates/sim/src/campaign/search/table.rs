@@ -2,6 +2,7 @@
 
 use super::outlines::Length::{self, Brief, Full, Middle};
 use super::schedule::{Corpora, Draft, Facts};
+use crate::scenario::faults::strategies::rare_step::RareStep;
 use crate::scenario::faults::strategy::Strategy;
 
 /// One kind of run.
@@ -70,6 +71,19 @@ pub(super) const ROWS: &[Row] = &[
         command: [5, 4],
         lengths: &[Full, Middle, Middle],
         next: |_, facts, draft| draft.aim_at(facts.clusters(false)),
+        ..ROW
+    },
+    Row {
+        strategy: Some(Strategy::RareStep),
+        command: [7, 6],
+        next: |corpora, _, draft| {
+            let round = draft.turn.checked_div(corpora.steps.len())? as u64;
+            let step = &corpora.steps[draft.turn % corpora.steps.len()];
+            draft.target = step.node;
+            draft.variant = RareStep::variant(step.calls, round);
+            draft.lengths = step.lengths;
+            (round < RareStep::ROUNDS).then_some(())
+        },
         ..ROW
     },
     Row {

@@ -8,6 +8,7 @@ use super::strategies::Script;
 use super::strategies::bursts::Bursts;
 use super::strategies::chain::Chain;
 use super::strategies::pace::{Pace, RECOVERY_MIN};
+use super::strategies::rare_step::RareStep;
 use super::strategies::sends::Sends;
 use super::strategies::victim::Victim;
 use super::strategy::{Assignment, Strategy};
@@ -42,6 +43,7 @@ impl Chaos {
                 is_swarm && self.network.is_none() && self.allows(FaultFamily::RandomClose)
             }
             Strategy::SendStalls => is_swarm && self.network.is_none() && self.allows(FaultFamily::Clog),
+            Strategy::RareStep => may_crash,
             // Other entries of the tape select these.
             Strategy::Stalls | Strategy::CrashPoint => false,
         }
@@ -126,6 +128,7 @@ impl Chaos {
                     Attrition::default().pause_duration.end
                 }),
             }),
+            Strategy::RareStep => Script::RareStep(RareStep { outages: self.outages()?, target, variant }),
         };
         // No other drawn fault stops or delays a program.
         dense.latency = None;

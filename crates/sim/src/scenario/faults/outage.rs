@@ -193,7 +193,7 @@ impl Outages {
         self.duration / 8..self.duration / 4 * 3
     }
 
-    fn short_downtime(&self) -> Range<Duration> {
+    pub(super) fn short_downtime(&self) -> Range<Duration> {
         let recovery = &self.limits.attrition.recovery;
         if *recovery == Attrition::default().recovery { DOWNTIME } else { recovery.clone() }
     }

@@ -23,6 +23,7 @@ pub(crate) enum Strategy {
     Victim = 14,
     SendResets = 15,
     SendStalls = 16,
+    RareStep = 17,
 }
 
 /// The strategy of one run. If the search has not put one on the tape, the seed draws it.
@@ -52,11 +53,12 @@ impl Strategy {
         (Self::Victim, "victim"),
         (Self::SendResets, "send-resets"),
         (Self::SendStalls, "send-stalls"),
+        (Self::RareStep, "rare-step"),
     ];
 
     /// Whether it makes one thing fail. Its runs have no upgrade and no failure of a disk, which restart other servers.
     pub(super) const fn is_single(self) -> bool {
-        matches!(self, Self::Victim | Self::SendResets | Self::SendStalls)
+        matches!(self, Self::Victim | Self::SendResets | Self::SendStalls | Self::RareStep)
     }
 
     pub(crate) fn name(self) -> &'static str {

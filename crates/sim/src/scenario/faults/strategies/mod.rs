@@ -6,6 +6,7 @@ pub(super) mod chain;
 pub(crate) mod crash_point;
 mod disk_failure;
 pub(crate) mod pace;
+pub(crate) mod rare_step;
 pub(super) mod sends;
 mod stall_crash;
 pub(super) mod victim;
@@ -17,6 +18,7 @@ use crate::world::SimWorld;
 use crate::world::nodes::code_sites::StallCrashes;
 use bursts::Bursts;
 use chain::Chain;
+use rare_step::RareStep;
 use sends::Sends;
 use victim::Victim;
 
@@ -28,6 +30,7 @@ pub(super) enum Script {
     StallCrashes(StallCrashes, Outages),
     Victim(Victim),
     Sends(Sends),
+    RareStep(RareStep),
 }
 
 impl Script {
@@ -48,6 +51,7 @@ impl Script {
             Self::StallCrashes(_, outages) => driver.crash_after_stalls(outages).await,
             Self::Victim(it) => it.run(driver).await,
             Self::Sends(it) => it.run(driver).await,
+            Self::RareStep(it) => it.run(driver).await,
         }
     }
 }
