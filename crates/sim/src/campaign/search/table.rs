@@ -92,6 +92,13 @@ pub(super) const ROWS: &[Row] = &[
         lengths: &[Middle, Brief, Brief, Full],
         ..ROW
     },
+    Row {
+        strategy: Some(Strategy::RestartChain),
+        command: [2, 4],
+        rust: [0, 1],
+        lengths: &[Middle, Middle, Full],
+        ..ROW
+    },
     Row { strategy: Some(Strategy::Chain), command: [2, 4], lengths: &[Middle, Full], ..ROW },
     // Few aimed chains meet all their moments, so a long search needs many.
     Row {

@@ -31,6 +31,9 @@ impl Chaos {
             Strategy::Bursts => is_swarm && parts.has_servers,
             Strategy::PowerCut => may_crash && self.is_datacenter() && !parts.clusters.is_empty(),
             Strategy::Chain | Strategy::AimedChain => is_swarm && self.admits_chains(parts),
+            Strategy::RestartChain => {
+                may_crash && self.admits_chains(parts) && parts.clusters.iter().any(|it| it.len() > 2)
+            }
             Strategy::StallCrashes => may_crash && parts.has_servers,
             Strategy::DiskFailure => parts.has_disk_failures,
             Strategy::Victim => {
@@ -103,7 +106,7 @@ impl Chaos {
             Strategy::PowerCut => Script::Bursts(
                 self.bursts(Pace::single(self.duration), choices, version, parts, dense).into(),
             ),
-            Strategy::Chain | Strategy::AimedChain => Script::Chain(Chain {
+            Strategy::Chain | Strategy::AimedChain | Strategy::RestartChain => Script::Chain(Chain {
                 outages: self.outages()?,
                 span_max: if self.is_datacenter() {
                     self.duration / 2

@@ -24,6 +24,7 @@ pub(crate) enum Strategy {
     SendResets = 15,
     SendStalls = 16,
     RareStep = 17,
+    RestartChain = 18,
 }
 
 /// The strategy of one run. If the search has not put one on the tape, the seed draws it.
@@ -54,6 +55,7 @@ impl Strategy {
         (Self::SendResets, "send-resets"),
         (Self::SendStalls, "send-stalls"),
         (Self::RareStep, "rare-step"),
+        (Self::RestartChain, "restart-chain"),
     ];
 
     /// Whether it makes one thing fail. Its runs have no upgrade and no failure of a disk, which restart other servers.

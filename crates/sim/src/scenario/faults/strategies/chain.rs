@@ -2,6 +2,9 @@
 //!
 //! Bugs of replication need such a chain. For example, C is cut off while A and B confirm a write. Then B loses power,
 //! and A is cut off as C returns. A quiet time between these faults would let C catch up.
+//!
+//! A *restart chain* has such a crash in each step, and cuts its servers off from the clients too. That finds the state
+//! that replicas keep only in memory.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -43,6 +46,8 @@ struct Style {
     span: Duration,
     /// Whether its steps wait for their [`Moment`].
     is_aimed: bool,
+    /// The chance of a crash of another server in a step.
+    crash_chance: Chance,
 }
 
 /// A server that is out.
@@ -90,7 +95,9 @@ impl Driver {
             (self.on_burst)(section);
 
             let step = self.draw_step(&style, &decider, &present, targets);
-            if let Some(index) = step.as_ref().and_then(|step| step.crashing) {
+            // Until a server is out, the others have copies of all that a restart forgets.
+            let is_early = chain.strategy == Strategy::RestartChain && absences.is_empty();
+            if let Some(index) = step.as_ref().and_then(|step| step.crashing).filter(|_| !is_early) {
                 // Its last messages still arrive meanwhile.
                 chain.outages.reboot(&decider, index, chain.keeps_majority).await;
             }
@@ -120,12 +127,14 @@ impl Driver {
         let servers = clusters.get(schedule.seeded_index(clusters.len())?)?.clone();
         let width = 1 + schedule.seeded_index((servers.len() - 1) / 2)?;
 
-        let is_aimed =
-            (schedule.seeded_index(3)? > 0 || chain.strategy == Strategy::AimedChain) && servers.len() > 2;
+        let has_restarts = chain.strategy == Strategy::RestartChain;
+        let is_aimed = !has_restarts
+            && (schedule.seeded_index(3)? > 0 || chain.strategy == Strategy::AimedChain)
+            && servers.len() > 2;
         let mut ways = WAYS.to_vec();
         ways.retain(|family| chain.outages.families.contains(family));
         // Only a partition lets an old leader collect entries that it cannot commit.
-        if schedule.seeded_index(if is_aimed { 8 } else { 2 })? > 0 {
+        if schedule.seeded_index(if is_aimed { 8 } else { 2 })? > 0 || has_restarts {
             ways.truncate(1);
         }
         let divisor = SPAN_DIVISORS[schedule.seeded_index(SPAN_DIVISORS.len())?];
@@ -135,7 +144,16 @@ impl Driver {
         self.with_state(|core| {
             core.disks.power_cuts_left = core.disks.power_cuts_left.into_iter().chain(limit).min();
         })?;
-        (!ways.is_empty()).then_some(Style { servers, width, ways, span: span.max(SPAN_MIN), is_aimed })
+        let crash_chance =
+            if has_restarts { Chance::ALWAYS } else { Chance::one_in(1, if is_aimed { 16 } else { 3 }) };
+        (!ways.is_empty()).then_some(Style {
+            servers,
+            width,
+            ways,
+            span: span.max(SPAN_MIN),
+            is_aimed,
+            crash_chance,
+        })
     }
 
     /// Chooses among the servers that are `present`. The default outcome is `None`, which only ends an outage.
@@ -154,7 +172,7 @@ impl Driver {
         let way = style.ways[decider.index(style.ways.len())?];
         let others: Vec<usize> = present.iter().copied().filter(|index| *index != next).collect();
         let other = others.get(decider.index(others.len())?).copied();
-        let has_crash = decider.happens(Chance::one_in(1, if style.is_aimed { 16 } else { 3 }))?;
+        let has_crash = decider.happens(style.crash_chance)?;
         Some(Step { next, way, crashing: index_of(targets.crashing).or(other.filter(|_| has_crash)) })
     }
 
@@ -166,7 +184,8 @@ impl Driver {
             let node = cluster.node(index);
             let others =
                 nodes_with(cluster, Role::Server).into_iter().filter(|other| *other != node).collect();
-            let hits_clients = decider.happens(Chance::one_in(1, 6))?;
+            let hits_clients = decider
+                .happens(Chance::one_in(1, if chain.strategy == Strategy::RestartChain { 1 } else { 6 }))?;
             let partition =
                 if hits_clients { Partition::Isolate(node) } else { Partition::Between(vec![node], others) };
             return Some(Absence { index, undo: apply(cluster, Fault::Partition(&partition, None)).await? });
