@@ -49,6 +49,10 @@ pub trait Simulator {
     fn remove_program(&self, program: ProgramId, end: ProgramEnd);
     /// Returns the next signal that the test sent to `program`, or `None` if the test can send no more.
     fn poll_signal(&self, program: ProgramId, cx: &mut Context<'_>) -> Poll<Option<u8>>;
+    /// Replaces the ids of the living processes beside the first one of `program`. Commands and their children do not count.
+    fn set_children(&self, program: ProgramId, children: &[u32]);
+    /// Returns the next of those that a fault kills. [`Self::log_site_fault`] logs the kill.
+    fn poll_kill(&self, program: ProgramId, cx: &mut Context<'_>) -> Poll<u32>;
     /// Adds the CPU time of a program's processes to that of the run. Destructors may call this.
     fn add_cpu_time(&self, time: Duration);
     /// Whether the simulator wants calls of [`Self::note_file`].

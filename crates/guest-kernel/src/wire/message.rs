@@ -275,6 +275,10 @@ pub enum Report {
     },
     /// Process 1 has no handler for this signal of the test, so Linux discards it.
     Discarded(u8),
+    /// The ids of [`Kernel::children`](crate::kernel::Kernel::children), after they have changed.
+    Children(Vec<u32>),
+    /// The process that [`Reply::Kill`] has ended, with the name of its executable.
+    Killed(u32, String),
     /// A process has crashed. Unless it is the first one, the program continues.
     Crashed {
         process: String,
@@ -304,6 +308,8 @@ pub enum Reply {
     Answer(Answer),
     /// The reply to [`Step::Wait`], with a signal for the leader of a program.
     Signal(ProgramId, u8, Answer),
+    /// The reply to [`Step::Wait`], with the id of a child that gets SIGKILL.
+    Kill(u32, Answer),
     /// The reply to [`Step::Wait`], with another executable to start.
     Join(Box<Start>, Answer),
     /// A question after [`Step::Wait`], before the answer: where do the threads wait?

@@ -25,6 +25,8 @@ pub(crate) struct Seen {
     pub(crate) dependencies: BTreeSet<NodeId>,
     /// Whether a node has connected to another.
     pub(crate) has_connections: bool,
+    /// The nodes with a child process that a fault could kill.
+    pub(crate) parents: BTreeSet<NodeId>,
     /// The sequences of disk calls during the workload. Only the run without faults of a Compose file has them.
     #[serde(skip)]
     pub(crate) steps: Option<BTreeMap<(NodeId, DiskCalls), Step>>,
@@ -40,6 +42,7 @@ pub(crate) struct Step {
 
 impl Seen {
     pub(crate) fn absorb(&mut self, other: &Self) {
+        self.parents.extend(&other.parents);
         self.has_connections |= other.has_connections;
         self.dependencies.extend(&other.dependencies);
         self.has_disk_changes |= other.has_disk_changes;

@@ -157,6 +157,15 @@ impl Simulator for NodeHandle {
         enter(self.world, |core| core.programs.poll_signal(&mut core.kernel, program, waker))
     }
 
+    fn set_children(&self, program: ProgramId, children: &[u32]) {
+        enter(self.world, |core| core.programs.set_children(&mut core.kernel, program, children));
+    }
+
+    fn poll_kill(&self, program: ProgramId, cx: &mut Context<'_>) -> Poll<u32> {
+        let waker = cx.waker().clone();
+        enter(self.world, |core| core.programs.poll_kill(&mut core.kernel, program, waker))
+    }
+
     fn add_cpu_time(&self, time: Duration) {
         try_enter(self.world, |core| core.diagnostics.cpu_time += time);
     }

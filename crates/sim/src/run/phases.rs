@@ -438,7 +438,10 @@ impl Phases {
 
     fn count_work(&self) {
         let Some(world) = self.cluster.world() else { return };
-        enter(world.shared.id, |core| core.kernel.progress.stop_counting(core.kernel.now));
+        enter(world.shared.id, |core| {
+            core.programs.note_parents(&mut core.kernel);
+            core.kernel.progress.stop_counting(core.kernel.now);
+        });
     }
 
     /// Runs the workload while faults act. Returns whether it completed.

@@ -52,6 +52,23 @@ impl Kernel {
         self.programs.values().any(|program| program.leader == process)
     }
 
+    /// The living processes that are no leader, and belong to no command.
+    pub fn children(&self) -> impl Iterator<Item = &Process> {
+        self.processes().filter(|process| {
+            let is_child = |program: &Program| !program.is_command && program.leader != process.id;
+            process.exit.is_none()
+                && !process.is_zombie
+                && self.programs.get(&process.program).is_some_and(is_child)
+        })
+    }
+
+    /// Sends SIGKILL to one of the [children](Self::children). Returns its name, if it was alive.
+    pub fn kill_child(&mut self, id: u32) -> Option<String> {
+        let name = self.children().find(|process| process.id == id)?.name();
+        self.signal_process(id, SIGKILL, None, None);
+        Some(name)
+    }
+
     /// Whether the end of this process is that of the kernel.
     pub fn is_last_leader(&self, process: u32) -> bool {
         let programs = || self.programs.values().filter(|program| !program.is_command);

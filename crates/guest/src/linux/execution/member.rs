@@ -38,6 +38,8 @@ pub(super) enum Interruption {
     /// The caller has dropped its future.
     Abandoned,
     Signal(u8),
+    /// A fault kills the process with this id.
+    KillChild(u32),
     /// The program needs a signal, and the test can send none.
     Deadlock,
 }
@@ -87,6 +89,9 @@ impl Member {
             self.stop = None;
             self.kill_time = Some(self.providers.time().now().saturating_add(self.grace));
             return Poll::Ready(Interruption::Signal(self.stop_signal));
+        }
+        if let Poll::Ready(child) = self.registration.poll_kill(cx) {
+            return Poll::Ready(Interruption::KillChild(child));
         }
         match self.registration.poll_signal(cx) {
             Poll::Ready(Some(signal)) => {

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use samestep_provider_traits::Host;
-use samestep_provider_traits::simulator::{self, ProgramEnd, ProgramId, SignalledEnd, Simulator};
+use samestep_provider_traits::simulator::{self, ProgramEnd, ProgramId, SignalledEnd, Simulator, SiteAction};
 
 use crate::error::RunError;
 use crate::linux::wire::ExitReason;
@@ -59,6 +59,24 @@ impl Registration {
         self.entry
             .as_ref()
             .map_or(Poll::Ready(None), |(simulator, program)| simulator.poll_signal(*program, cx))
+    }
+
+    pub(super) fn set_children(&self, children: &[u32]) {
+        if let Some((simulator, program)) = &self.entry {
+            simulator.set_children(*program, children);
+        }
+    }
+
+    /// Returns the next child that a fault kills.
+    pub(super) fn poll_kill(&self, cx: &mut Context<'_>) -> Poll<u32> {
+        self.entry.as_ref().map_or(Poll::Pending, |(simulator, program)| simulator.poll_kill(*program, cx))
+    }
+
+    pub(super) fn log_kill(&self, child: u32, name: &str) {
+        if let Some((simulator, _)) = &self.entry {
+            let text = format!("process {child} ({name}) is killed alone, as when memory runs out");
+            simulator.log_site_fault(SiteAction::Kill, text);
+        }
     }
 
     /// Records that the program gets a signal of the test.

@@ -117,7 +117,9 @@ impl Reporter {
                     |providers| providers.apply_check(&bytes),
                     |simulator| simulator.apply_check(&bytes),
                 ),
-                Report::Sdk(_) | Report::Site(_) => unreachable!("the session must take this report"),
+                Report::Sdk(_) | Report::Site(_) | Report::Children(_) | Report::Killed(..) => {
+                    unreachable!("the session must take this report")
+                }
                 Report::FalseCheck { thread, location, message } => {
                     let thread = name(&thread).to_owned();
                     return Err(self.fail(RunError::Panicked { thread, location, message }));

@@ -169,6 +169,8 @@ impl Session {
             match (report, self.members.contains_key(&id)) {
                 (Report::Sdk(report), _) => self.sdk().handle(report),
                 (Report::Site(report), _) => self.sites().take(report),
+                (Report::Children(ids), _) => self.first_program().registration.set_children(&ids),
+                (Report::Killed(child, name), _) => self.first_program().registration.log_kill(child, &name),
                 (report, true) => sorted.entry(id).or_default().push(report),
                 (report, false) => self.first_program().reporter.take_orphaned(report),
             }
@@ -213,6 +215,9 @@ impl Session {
                 }
                 Wakeup::Interruption(id, Interruption::Signal(signal)) => {
                     return Ok(Reply::Signal(id, signal, self.answer(Vec::new())));
+                }
+                Wakeup::Interruption(_, Interruption::KillChild(child)) => {
+                    return Ok(Reply::Kill(child, self.answer(Vec::new())));
                 }
                 Wakeup::Interruption(id, Interruption::Abandoned) => drop(self.doom(id)),
                 Wakeup::Interruption(_, Interruption::Deadlock) => {

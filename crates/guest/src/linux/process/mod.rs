@@ -48,6 +48,8 @@ struct Process {
     /// The machine's id of a thread that is about to leave the machine.
     leaving: Option<u32>,
     reports: Vec<(ProgramId, Report)>,
+    /// The number of children in the last [`Report::Children`], and their highest id. Each change alters one of them.
+    reported_children: (usize, u32),
     /// A program that the node has sent, and that has no thread yet.
     joining: Option<Box<Start>>,
     /// Bytes of output in `reports`.
@@ -119,6 +121,7 @@ pub(crate) fn start(link: Link, start: &Start, machine: Machine) {
         may_be_signalled: start.may_be_signalled,
         leaving: None,
         reports: Vec::new(),
+        reported_children: (0, 0),
         joining: None,
         output_bytes: 0,
         records_stacks: start.records_stacks,
@@ -288,6 +291,12 @@ impl Process {
                     Effect::None | Effect::Handled(_) => {}
                 }
             }
+            Reply::Kill(child, answer) => {
+                self.kernel.handle_answer(answer);
+                if let Some(name) = self.kernel.kill_child(child) {
+                    self.reports.push((self.kernel.process.program, Report::Killed(child, name)));
+                }
+            }
             Reply::Join(start, answer) => {
                 self.kernel.handle_answer(answer);
                 self.joining = Some(start);
@@ -351,6 +360,15 @@ impl Process {
         }
     }
 
+    fn report_children(&mut self) {
+        let ids = || self.kernel.children().map(|child| child.id);
+        let summary = ids().fold((0, 0), |(count, highest), id| (count + 1, id.max(highest)));
+        if summary != self.reported_children {
+            self.reported_children = summary;
+            self.reports.push((self.kernel.process.program, Report::Children(ids().collect())));
+        }
+    }
+
     /// Ends a turn. Only turns in which time may pass carry work and reports.
     fn send(&mut self, step: Step) {
         let mut turn = Turn {
@@ -365,6 +383,7 @@ impl Process {
         if matches!(turn.step, Step::Wait { .. } | Step::End(_)) {
             self.output_bytes = 0;
             turn.not_before = self.kernel.node.clock.take_skipped();
+            self.report_children();
             turn.reports = take(&mut self.reports);
             turn.ended = self.kernel.take_ended_programs(matches!(turn.step, Step::End(_)));
             turn.locks = self.kernel.node.files.take_changed_locks();

@@ -74,6 +74,16 @@ pub(super) const ROWS: &[Row] = &[
         ..ROW
     },
     Row {
+        strategy: Some(Strategy::ChildKill),
+        command: [6, 5],
+        rust: [3, 2],
+        lengths: &[Middle, Brief, Brief, Full],
+        next: |_, facts, draft| {
+            draft.aim_at(facts.parts.servers().filter(|it| facts.seen.parents.contains(it)))
+        },
+        ..ROW
+    },
+    Row {
         strategy: Some(Strategy::RareStep),
         command: [7, 6],
         next: |corpora, _, draft| {

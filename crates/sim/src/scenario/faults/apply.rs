@@ -10,7 +10,7 @@ use crate::net::{Partition, PartitionId};
 use crate::scenario::cluster::Cluster;
 use crate::world::enter;
 
-/// Each number is the index of a member.
+/// Each `usize` is the index of a member.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fault<'a> {
     /// Without a kind, each disk draws its own.
@@ -19,6 +19,8 @@ pub(super) enum Fault<'a> {
     Wipe(&'a [usize]),
     /// The operating system survives, and closes the sockets.
     Kill(usize),
+    /// Only the process with this id dies.
+    KillChild(usize, u32),
     /// A request to stop, with its grace period.
     ShutDown(&'a [usize], Duration),
     Pause(&'a [usize]),
@@ -58,6 +60,10 @@ pub(super) async fn apply(cluster: &Cluster, fault: Fault<'_>) -> Option<Undo> {
         Fault::Kill(index) => {
             cluster.end_process(index, Some(FaultFamily::Crash));
             Undo::Boot(vec![index])
+        }
+        Fault::KillChild(index, child) => {
+            enter(id, |core| core.programs.kill_child(&mut core.kernel, cluster.node(index), child));
+            Undo::Nothing
         }
         Fault::ShutDown(servers, grace) => {
             cluster.shut_down(servers, grace).await;

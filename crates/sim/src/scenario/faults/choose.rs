@@ -7,6 +7,7 @@ use super::plan::{Faults, Parts};
 use super::strategies::Script;
 use super::strategies::bursts::Bursts;
 use super::strategies::chain::Chain;
+use super::strategies::child_kill::ChildKill;
 use super::strategies::pace::{Pace, RECOVERY_MIN};
 use super::strategies::rare_step::RareStep;
 use super::strategies::sends::Sends;
@@ -47,6 +48,7 @@ impl Chaos {
             }
             Strategy::SendStalls => is_swarm && self.network.is_none() && self.allows(FaultFamily::Clog),
             Strategy::RareStep => may_crash,
+            Strategy::ChildKill => may_crash && parts.is_supervised,
             // Other entries of the tape select these.
             Strategy::Stalls | Strategy::CrashPoint => false,
         }
@@ -132,6 +134,9 @@ impl Chaos {
                 }),
             }),
             Strategy::RareStep => Script::RareStep(RareStep { outages: self.outages()?, target, variant }),
+            Strategy::ChildKill => {
+                Script::ChildKill(ChildKill { target: parts.servers().find(|it| *it == target)? })
+            }
         };
         // No other drawn fault stops or delays a program.
         dense.latency = None;

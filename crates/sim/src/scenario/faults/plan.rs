@@ -61,6 +61,13 @@ pub(crate) struct Faults {
     pub(crate) on: Vec<FaultFamily>,
 }
 
+impl Parts {
+    /// All servers that faults may hit.
+    pub(crate) fn servers(&self) -> impl Iterator<Item = NodeId> {
+        self.clusters.iter().flatten().copied()
+    }
+}
+
 impl Chaos {
     /// Decides the faults of one run. Makes only the decisions that `version` has. Bursts give servers time to
     /// recover, so a test without servers has none.

@@ -25,6 +25,7 @@ pub(crate) enum Strategy {
     SendStalls = 16,
     RareStep = 17,
     RestartChain = 18,
+    ChildKill = 19,
 }
 
 /// The strategy of one run. If the search has not put one on the tape, the seed draws it.
@@ -56,11 +57,12 @@ impl Strategy {
         (Self::SendStalls, "send-stalls"),
         (Self::RareStep, "rare-step"),
         (Self::RestartChain, "restart-chain"),
+        (Self::ChildKill, "child-kill"),
     ];
 
     /// Whether it makes one thing fail. Its runs have no upgrade and no failure of a disk, which restart other servers.
     pub(super) const fn is_single(self) -> bool {
-        matches!(self, Self::Victim | Self::SendResets | Self::SendStalls | Self::RareStep)
+        matches!(self, Self::Victim | Self::SendResets | Self::SendStalls | Self::RareStep | Self::ChildKill)
     }
 
     pub(crate) fn name(self) -> &'static str {

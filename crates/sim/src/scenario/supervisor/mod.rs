@@ -304,9 +304,16 @@ impl Inner {
         self.observe(core);
         let process = &mut self.rules.processes[index];
         let name = process.policy.name.clone();
-        let has_failed_disk = self.nodes.get(index).is_some_and(|node| core.disks.has_failed(*node));
-        if has_failed_disk && !matches!(exit.status, Status::Broken(_)) && self.final_uptimes.is_none() {
-            let line = format!("after the failure of its disk, {}", narrated(&exit, &name));
+        let fault = match self.nodes.get(index) {
+            Some(node) if core.disks.has_failed(*node) => Some("the failure of its disk"),
+            Some(node) if core.programs.take_lost_child(*node) => Some("the kill of its child"),
+            _ => None,
+        };
+        if let Some(fault) = fault
+            && !matches!(exit.status, Status::Broken(_))
+            && self.final_uptimes.is_none()
+        {
+            let line = format!("after {fault}, {}", narrated(&exit, &name));
             let restart_at = process.handle_allowed_exit(now, exit);
             self.narrate(core, &line);
             self.count_as_up(core, index, false);

@@ -204,7 +204,7 @@ impl Process {
         restarts.then(|| now + (failing_time / 4).clamp(DELAY_MIN, DELAY_MAX))
     }
 
-    /// Handles an exit that a failed disk explains. Returns the time of the next start, whatever the policy is.
+    /// Handles an exit that a failed disk or a killed child explains. Returns the time of the next start, whatever the policy is.
     pub(super) fn handle_allowed_exit(&mut self, now: Duration, exit: Exit) -> Duration {
         self.handle_down();
         self.state = State::Restarting;

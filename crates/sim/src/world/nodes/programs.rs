@@ -35,11 +35,16 @@ pub(crate) struct Programs {
     next_id: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Program {
     node: Option<NodeId>,
     grace: Option<Duration>,
     signals: VecDeque<u8>,
+    /// The other processes than its first, each with the time of its start.
+    children: BTreeMap<u32, SimTime>,
+    /// The child that it must kill next.
+    doomed: Option<u32>,
+    kill_waker: Option<Waker>,
     waker: Option<Waker>,
 }
 
@@ -47,6 +52,8 @@ struct Program {
 #[derive(Debug, Default)]
 struct Boot {
     has_started_program: bool,
+    /// Whether a fault has killed a child since the last exit of a program.
+    has_lost_child: bool,
     /// Signals that were sent before the first program started.
     early_signals: VecDeque<u8>,
     /// The time and the status of the last program's end.
@@ -67,13 +74,14 @@ impl Programs {
             boot.has_started_program = true;
             signals = std::mem::take(&mut boot.early_signals);
         }
-        self.running.insert(id, Program { node, grace, signals, waker: None });
+        self.running.insert(id, Program { node, grace, signals, ..Program::default() });
         id
     }
 
     pub(crate) fn remove<E>(&mut self, kernel: &mut Kernel<E>, id: ProgramId, end: ProgramEnd) {
         let Some(program) = self.running.remove(&id) else { return };
         kernel.discard(program.waker);
+        kernel.discard(program.kill_waker);
         let Some(boot) = program.node.and_then(|node| self.boots.get_mut(&node)) else { return };
         match end {
             ProgramEnd::Aborted => boot.last_end = None,
@@ -138,6 +146,50 @@ impl Programs {
         boot.signalled_end.take()
     }
 
+    /// Replaces the children of a program.
+    pub(crate) fn set_children<E>(&mut self, kernel: &mut Kernel<E>, id: ProgramId, children: &[u32]) {
+        let Some(program) = self.running.get_mut(&id) else { return };
+        program.note_as_parent(kernel);
+        let started_at = |child| program.children.get(child).copied().unwrap_or(kernel.now);
+        program.children = children.iter().map(|child| (*child, started_at(child))).collect();
+    }
+
+    /// Adds the nodes that have a lasting child now to the facts of the run.
+    pub(crate) fn note_parents<E>(&self, kernel: &mut Kernel<E>) {
+        self.running.values().for_each(|program| program.note_as_parent(kernel));
+    }
+
+    /// The child processes on `node` that a fault may kill.
+    pub(crate) fn lasting_children(&self, node: NodeId, now: SimTime) -> Vec<u32> {
+        self.of_node(node).flat_map(|program| program.lasting_children(now)).collect()
+    }
+
+    pub(crate) fn kill_child<E>(&mut self, kernel: &mut Kernel<E>, node: NodeId, child: u32) {
+        let mut programs = self.running.values_mut();
+        if let Some(program) = programs.find(|it| it.node == Some(node) && it.children.contains_key(&child)) {
+            program.children.remove(&child);
+            program.doomed = Some(child);
+            kernel.wake(program.kill_waker.take());
+            self.boots.entry(node).or_default().has_lost_child = true;
+        }
+    }
+
+    pub(crate) fn poll_kill<E>(&mut self, kernel: &mut Kernel<E>, id: ProgramId, waker: Waker) -> Poll<u32> {
+        let Some(program) =
+            self.running.get_mut(&id).filter(|it| !it.children.is_empty() || it.doomed.is_some())
+        else {
+            kernel.discard(Some(waker));
+            return Poll::Pending;
+        };
+        kernel.discard(program.kill_waker.replace(waker));
+        program.doomed.take().map_or(Poll::Pending, Poll::Ready)
+    }
+
+    /// Whether the kill of a child explains the exit of the program on `node`. It explains only one.
+    pub(crate) fn take_lost_child(&mut self, node: NodeId) -> bool {
+        self.boots.get_mut(&node).is_some_and(|boot| std::mem::take(&mut boot.has_lost_child))
+    }
+
     /// Whether any node has started a program.
     pub(crate) fn has_hosts(&self) -> bool {
         !self.hosts.is_empty()
@@ -163,3 +215,18 @@ impl Programs {
         self.running.values().filter(move |program| program.node == Some(node))
     }
 }
+
+impl Program {
+    fn lasting_children(&self, now: SimTime) -> impl Iterator<Item = u32> {
+        self.children.iter().filter(move |(_, since)| since.after(CHILD_AGE_MIN) <= now).map(|(id, _)| *id)
+    }
+
+    fn note_as_parent<E>(&self, kernel: &mut Kernel<E>) {
+        if !kernel.progress.is_in_setup && self.lasting_children(kernel.now).next().is_some() {
+            kernel.progress.seen.parents.extend(self.node);
+        }
+    }
+}
+
+/// A younger process is mostly a command of a script, which uses too little memory to be killed.
+const CHILD_AGE_MIN: Duration = Duration::from_secs(1);

@@ -3,6 +3,7 @@
 mod aim;
 pub(super) mod bursts;
 pub(super) mod chain;
+pub(super) mod child_kill;
 pub(crate) mod crash_point;
 mod disk_failure;
 pub(crate) mod pace;
@@ -18,6 +19,7 @@ use crate::world::SimWorld;
 use crate::world::nodes::code_sites::StallCrashes;
 use bursts::Bursts;
 use chain::Chain;
+use child_kill::ChildKill;
 use rare_step::RareStep;
 use sends::Sends;
 use victim::Victim;
@@ -31,6 +33,7 @@ pub(super) enum Script {
     Victim(Victim),
     Sends(Sends),
     RareStep(RareStep),
+    ChildKill(ChildKill),
 }
 
 impl Script {
@@ -52,6 +55,7 @@ impl Script {
             Self::Victim(it) => it.run(driver).await,
             Self::Sends(it) => it.run(driver).await,
             Self::RareStep(it) => it.run(driver).await,
+            Self::ChildKill(it) => it.run(driver).await,
         }
     }
 }
