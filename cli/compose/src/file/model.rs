@@ -209,6 +209,8 @@ pub(crate) struct Faults {
     /// Services that never crash, restart or pause.
     pub(crate) spare: Vec<String>,
     pub(crate) with: Vec<DiskFailure>,
+    /// Whether `with` also has `new_address`.
+    pub(crate) has_new_addresses: bool,
     pub(crate) without: Vec<FaultKind>,
     /// The limit in one run.
     pub(crate) power_cuts: Option<u32>,

@@ -182,7 +182,9 @@ impl Plan {
 
     /// Whether the file asks for a failure of a disk, or for an upgrade.
     pub(crate) fn has_requested_faults(&self) -> bool {
-        !self.settings.faults.with.is_empty() || self.containers.iter().any(|it| !it.upgrades.is_empty())
+        !self.settings.faults.with.is_empty()
+            || self.settings.faults.has_new_addresses
+            || self.containers.iter().any(|it| !it.upgrades.is_empty())
     }
 
     /// The settings of a container that its supervisor needs.
@@ -219,6 +221,17 @@ impl Plan {
                 && (failure != DiskFailure::Lost || has_copy())
         };
         (0..self.containers.len()).filter(is_victim).collect()
+    }
+
+    /// The names of the servers that can get a new address. `None` if the file does not ask for that.
+    pub(crate) fn movable(&self) -> Option<Vec<String>> {
+        let faults = &self.settings.faults;
+        let movable = self.containers.iter().filter(|it| {
+            it.role == Role::Server
+                && it.service.address.is_none()
+                && !faults.spare.contains(&it.service.name)
+        });
+        faults.has_new_addresses.then(|| movable.map(|it| it.name.clone()).collect())
     }
 
     /// The name of a test command in messages.

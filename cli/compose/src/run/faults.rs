@@ -31,6 +31,9 @@ pub(super) fn untried(plan: &Plan) -> Vec<String> {
     let pinned =
         plan.pinned.iter().map(|name| format!("other values of {name}, which the environment sets (`vary`)"));
     let mut untried: Vec<String> = pinned.collect();
+    if plan.movable().is_some_and(|names| names.is_empty()) {
+        untried.push("`new_address`, because each server has an `ipv4_address` or is spared".to_owned());
+    }
     if *preset == Preset::None {
         let other = if plan.has_requested_faults() { "other " } else { "" };
         untried.push(format!("any {other}fault (`faults` is `none`)"));

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use samestep_provider_traits::TaskProvider;
 use samestep_provider_traits::workload::{self, Shutdown as Latch};
-use samestep_sim::command::{Role, Service, Supervision, Supervisor};
+use samestep_sim::command::{Effect, Role, Service, Supervision, Supervisor};
 use samestep_sim::{SimContext, Test};
 
 use crate::file::{Disk, Ready};
@@ -106,6 +106,7 @@ fn supervision(plan: &Plan) -> Supervision {
         known: plan.settings.known.clone(),
         untried: faults::untried(plan),
         disk_failures: plan.settings.faults.with.iter().map(|it| (*it, plan.victims_of(*it))).collect(),
+        movable: plan.movable(),
         changes: plan.changes.clone(),
         values: plan.values.clone(),
     }
@@ -180,8 +181,10 @@ fn add_conductor(system: &Rc<System>, test: &mut Test) {
         sibling: None,
     };
     let commands = plan.templates.iter().flatten().map(|command| command.name.as_str());
-    let configuration: Vec<&str> =
-        commands.chain(plan.settings.faults.with.iter().map(|failure| failure.name())).collect();
+    let configuration: Vec<&str> = commands
+        .chain(plan.settings.faults.with.iter().map(|failure| failure.name()))
+        .chain(plan.settings.faults.has_new_addresses.then(|| Effect::NewAddress.name()))
+        .collect();
     let for_setup = conductor::Conductor { system: Rc::clone(system), schedule };
     let for_test = for_setup.clone();
     test.service(service, &configuration.join(" "), move |context| {

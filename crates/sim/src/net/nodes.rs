@@ -84,6 +84,11 @@ impl Network {
         }
     }
 
+    /// Gives a node that is down another address, and returns it. Nothing answers at the old one.
+    pub(crate) fn change_address(&mut self, node: NodeId) -> IpAddr {
+        self.interfaces.change_address(node)
+    }
+
     /// Exempts the traffic from `node` to itself from all faults, and raises the backlog of its listeners.
     pub(crate) fn program_started(&mut self, node: NodeId) {
         self.interfaces[node].runs_program = true;

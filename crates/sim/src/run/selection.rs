@@ -65,7 +65,14 @@ fn parts_of(test: &Test) -> Parts {
             clusters.entry(member.group).or_default().push(node);
         }
     }
+    let is_movable = |name| test.supervisor.as_ref().is_some_and(|it| it.is_movable(name));
     Parts {
+        movable: (0..)
+            .map(NodeId)
+            .zip(&test.members)
+            .filter(|(_, it)| is_movable(&it.peer.name))
+            .map(|(node, _)| node)
+            .collect(),
         clusters: clusters.into_values().collect(),
         is_supervised: test.supervisor.is_some(),
         has_disk_failures: test.supervisor.as_ref().is_some_and(|it| !it.disk_failures().is_empty()),

@@ -1,5 +1,6 @@
 //! Test controls for nodes: kill, boot, pause, slow down, and change clocks.
 
+use crate::kernel::fault_log::effects::Effect;
 use crate::net::MessageAction;
 use crate::random::freedom::Freedom;
 use crate::world::{Shared, WorldState};
@@ -98,6 +99,13 @@ impl SimWorld {
         state.ambient = Ambient::of_part(seed, state.random);
         let before = core.kernel.node.replace(node);
         core.kernel.record([u64::from(b'B'), u64::from(boot), 0, 0], || Traced::NodeBooted { boot });
+        if mem::take(&mut state.gets_new_address) {
+            let old = mem::replace(&mut state.ip, core.network.change_address(node));
+            let text =
+                format!("{} has the new address {} instead of {old} (`new_address`)", state.name, state.ip);
+            core.kernel.incident(Some(node), || Happened::Operated(text));
+            core.kernel.faults.note_effect(node, Effect::NewAddress);
+        }
         core.network.node_booted(&mut core.kernel, node, boot);
         core.kernel.node = before;
         core.disks.node_booted(node, boot);

@@ -1,7 +1,7 @@
 //! Converts `x-samestep.faults`.
 
 use samestep_sim::FaultFamily;
-use samestep_sim::command::DiskFailure;
+use samestep_sim::command::{DiskFailure, Effect};
 
 use crate::file::context::Context;
 use crate::file::error::Result;
@@ -24,11 +24,11 @@ pub(super) fn read(context: &Context, root: &Node, node: &Node) -> Result<Faults
         let kind = context.recover(item.choice(&KINDS.map(|kind| (kind.name, kind))))?;
         without.extend(kind.filter(|kind| !without.contains(kind)));
     }
+    let mut choices = DiskFailure::ALL.map(|failure| (failure.name(), Some(failure))).to_vec();
+    choices.push((Effect::NewAddress.name(), None));
     let mut with = Vec::new();
     for item in node.list_of("with")? {
-        with.extend(
-            context.recover(item.choice(&DiskFailure::ALL.map(|failure| (failure.name(), failure))))?,
-        );
+        with.extend(context.recover(item.choice(&choices))?);
     }
     with.sort_unstable();
     with.dedup();
@@ -37,7 +37,8 @@ pub(super) fn read(context: &Context, root: &Node, node: &Node) -> Result<Faults
             .or_default(node.optional("preset", |node| node.choice(&PRESETS)))?
             .unwrap_or_default(),
         spare,
-        with,
+        has_new_addresses: with.contains(&None),
+        with: with.into_iter().flatten().collect(),
         without,
         power_cuts: context.or_default(node.optional("power_cuts", |node| node.count(u32::MAX)))?,
     })

@@ -97,6 +97,14 @@ pub(super) const ROWS: &[Row] = &[
         ..ROW
     },
     Row {
+        strategy: Some(Strategy::NewAddress),
+        command: [12, 6],
+        rust: [6, 3],
+        lengths: &[Middle, Full],
+        next: |_, facts, draft| draft.aim_at(facts.parts.movable.iter().copied()),
+        ..ROW
+    },
+    Row {
         strategy: Some(Strategy::DiskFailure),
         command: [24, 24],
         lengths: &[Middle, Brief, Brief, Full],

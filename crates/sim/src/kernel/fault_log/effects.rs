@@ -24,6 +24,7 @@ pub enum Effect {
     FullDisk,
     FlippedBit,
     LostDisk,
+    NewAddress,
 }
 
 impl Effect {
@@ -60,6 +61,7 @@ impl Effect {
             Self::FullDisk => "full_disk",
             Self::FlippedBit => "flipped_bit",
             Self::LostDisk => "lost_disk",
+            Self::NewAddress => "new_address",
         }
     }
 

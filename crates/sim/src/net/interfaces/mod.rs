@@ -56,6 +56,8 @@ impl Interface {
 pub(super) struct Interfaces {
     entries: Vec<Interface>,
     by_ip: BTreeMap<IpAddr, NodeId>,
+    /// The addresses that nodes have given up.
+    abandoned: BTreeSet<IpAddr>,
     by_name: BTreeMap<String, NodeId>,
     /// The keys are in lower case.
     by_alias: BTreeMap<String, BTreeSet<NodeId>>,
@@ -77,6 +79,22 @@ impl Interfaces {
         });
         self.by_ip.insert(ip, node);
         self.by_name.insert(name.to_owned(), node);
+    }
+
+    /// Takes the next address that no node has had.
+    pub(super) fn change_address(&mut self, node: NodeId) -> IpAddr {
+        let old @ IpAddr::V4(first) = self[node].ip else {
+            unreachable!("a service must have an IPv4 address")
+        };
+        let mut hosts = (first..).filter(|it| (1..255).contains(&it.octets()[3])).map(IpAddr::V4);
+        let new = hosts
+            .find(|it| !self.by_ip.contains_key(it) && !self.abandoned.contains(it))
+            .expect("there must be more addresses than nodes");
+        self.by_ip.remove(&old);
+        self.abandoned.insert(old);
+        self.by_ip.insert(new, node);
+        self[node].ip = new;
+        new
     }
 
     pub(super) const fn len(&self) -> usize {

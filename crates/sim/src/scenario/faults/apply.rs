@@ -27,6 +27,8 @@ pub(super) enum Fault<'a> {
     /// With a time, it heals by itself.
     Partition(&'a Partition, Option<Duration>),
     HangDisk(usize, Duration),
+    /// It acts at the next boot.
+    NewAddress(usize),
 }
 
 /// The way to end a fault. Healing ends those that are left.
@@ -81,6 +83,10 @@ pub(super) async fn apply(cluster: &Cluster, fault: Fault<'_>) -> Option<Undo> {
             let core = &mut *world.shared.core.borrow_mut();
             let links = core.network.links_of(partition);
             core.network.partition_for(&mut core.kernel, links, duration_nanos(time));
+            Undo::Nothing
+        }
+        Fault::NewAddress(index) => {
+            enter(id, |core| core.nodes.get_mut(cluster.node(index)).gets_new_address = true);
             Undo::Nothing
         }
         Fault::HangDisk(index, time) => {

@@ -8,6 +8,7 @@ use super::strategies::Script;
 use super::strategies::bursts::Bursts;
 use super::strategies::chain::Chain;
 use super::strategies::child_kill::ChildKill;
+use super::strategies::new_address::NewAddress;
 use super::strategies::pace::{Pace, RECOVERY_MIN};
 use super::strategies::rare_step::RareStep;
 use super::strategies::sends::Sends;
@@ -49,6 +50,7 @@ impl Chaos {
             Strategy::SendStalls => is_swarm && self.network.is_none() && self.allows(FaultFamily::Clog),
             Strategy::RareStep => may_crash,
             Strategy::ChildKill => may_crash && parts.is_supervised,
+            Strategy::NewAddress => !parts.movable.is_empty(),
             // Other entries of the tape select these.
             Strategy::Stalls | Strategy::CrashPoint => false,
         }
@@ -137,6 +139,11 @@ impl Chaos {
             Strategy::ChildKill => {
                 Script::ChildKill(ChildKill { target: parts.servers().find(|it| *it == target)? })
             }
+            Strategy::NewAddress => Script::NewAddress(NewAddress {
+                target,
+                movable: parts.movable.clone(),
+                kills: self.allows(FaultFamily::Crash) && !self.allows(FaultFamily::GracefulReboot),
+            }),
         };
         // No other drawn fault stops or delays a program.
         dense.latency = None;

@@ -105,5 +105,5 @@ impl Operator {
 
 const FIRST_SITE: u32 = 16;
 pub(super) const POLL_TIME: Duration = Duration::from_millis(50);
-const GRACE: Duration = Duration::from_secs(5);
+pub(super) const GRACE: Duration = Duration::from_secs(5);
 const DOWNTIME: Duration = Duration::from_millis(10);

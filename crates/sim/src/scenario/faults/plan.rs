@@ -32,6 +32,8 @@ pub(crate) struct Parts {
     pub(crate) has_servers: bool,
     /// The servers that faults may hit, by their kinds.
     pub(crate) clusters: Vec<Vec<NodeId>>,
+    /// The servers that can get a new address.
+    pub(crate) movable: Vec<NodeId>,
     pub(crate) has_setup: bool,
     pub(crate) is_supervised: bool,
     pub(crate) has_disk_failures: bool,

@@ -26,6 +26,7 @@ pub(crate) enum Strategy {
     RareStep = 17,
     RestartChain = 18,
     ChildKill = 19,
+    NewAddress = 20,
 }
 
 /// The strategy of one run. If the search has not put one on the tape, the seed draws it.
@@ -58,11 +59,20 @@ impl Strategy {
         (Self::RareStep, "rare-step"),
         (Self::RestartChain, "restart-chain"),
         (Self::ChildKill, "child-kill"),
+        (Self::NewAddress, "new-address"),
     ];
 
     /// Whether it makes one thing fail. Its runs have no upgrade and no failure of a disk, which restart other servers.
     pub(super) const fn is_single(self) -> bool {
-        matches!(self, Self::Victim | Self::SendResets | Self::SendStalls | Self::RareStep | Self::ChildKill)
+        matches!(
+            self,
+            Self::Victim
+                | Self::SendResets
+                | Self::SendStalls
+                | Self::RareStep
+                | Self::ChildKill
+                | Self::NewAddress
+        )
     }
 
     pub(crate) fn name(self) -> &'static str {

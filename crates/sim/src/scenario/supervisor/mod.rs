@@ -51,6 +51,8 @@ pub struct Supervision {
     pub untried: Vec<String>,
     /// The failures that a disk can have, each with the indices of its services. No list is empty.
     pub disk_failures: Vec<(DiskFailure, Vec<usize>)>,
+    /// The names of the servers that can get a new address. `None` if the file does not ask for that.
+    pub movable: Option<Vec<String>>,
     /// A sentence for each varied variable that does not have its default.
     pub changes: Vec<String>,
     /// Each value of each varied variable in words, with whether this run has it.

@@ -66,6 +66,10 @@ impl Supervisor {
         self.0.borrow().settings.disk_failures.clone()
     }
 
+    pub(crate) fn is_movable(&self, name: &str) -> bool {
+        self.0.borrow().settings.movable.iter().flatten().any(|it| it == name)
+    }
+
     pub(crate) fn node_of(&self, index: usize) -> NodeId {
         self.0.borrow().nodes[index]
     }

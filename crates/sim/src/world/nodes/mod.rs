@@ -17,6 +17,8 @@ use crate::world::thread_random::Ambient;
 pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) ip: IpAddr,
+    /// Whether its next boot has another address.
+    pub(crate) gets_new_address: bool,
     /// The number of earlier boots.
     pub(crate) boot: u32,
     pub(crate) state: NodeState,
@@ -55,6 +57,7 @@ impl Nodes {
         self.list.push(Node {
             name: name.to_owned(),
             ip,
+            gets_new_address: false,
             boot: 0,
             state: NodeState::Up,
             last_down: None,

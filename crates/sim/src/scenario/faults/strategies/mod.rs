@@ -6,6 +6,7 @@ pub(super) mod chain;
 pub(super) mod child_kill;
 pub(crate) mod crash_point;
 mod disk_failure;
+pub(super) mod new_address;
 pub(crate) mod pace;
 pub(crate) mod rare_step;
 pub(super) mod sends;
@@ -20,6 +21,7 @@ use crate::world::nodes::code_sites::StallCrashes;
 use bursts::Bursts;
 use chain::Chain;
 use child_kill::ChildKill;
+use new_address::NewAddress;
 use rare_step::RareStep;
 use sends::Sends;
 use victim::Victim;
@@ -34,6 +36,7 @@ pub(super) enum Script {
     Sends(Sends),
     RareStep(RareStep),
     ChildKill(ChildKill),
+    NewAddress(NewAddress),
 }
 
 impl Script {
@@ -56,6 +59,7 @@ impl Script {
             Self::Sends(it) => it.run(driver).await,
             Self::RareStep(it) => it.run(driver).await,
             Self::ChildKill(it) => it.run(driver).await,
+            Self::NewAddress(it) => it.run(driver).await,
         }
     }
 }
