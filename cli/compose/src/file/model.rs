@@ -223,6 +223,11 @@ pub(crate) struct FaultKind {
     pub(crate) families: &'static [FaultFamily],
 }
 
+impl FaultKind {
+    /// It limits the crashes, and has no family of its own.
+    pub(crate) const BLACKOUT: Self = Self { name: "blackout", families: &[] };
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Preset {
     #[default]

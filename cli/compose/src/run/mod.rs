@@ -25,7 +25,7 @@ use samestep_provider_traits::workload::{self, Shutdown as Latch};
 use samestep_sim::command::{Effect, Role, Service, Supervision, Supervisor};
 use samestep_sim::{SimContext, Test};
 
-use crate::file::{Disk, Ready};
+use crate::file::{Disk, FaultKind, Ready};
 use crate::plan::{Plan, Variants};
 use container::{Container, State};
 use schedule::Schedule;
@@ -82,6 +82,9 @@ fn define_plan(plan: &Arc<Plan>, test: &mut Test) -> Rc<System> {
     test.chaos(faults::chaos(plan));
     if let Some(count) = plan.settings.faults.power_cuts {
         test.limit_power_cuts(count);
+    }
+    if plan.settings.faults.without.contains(&FaultKind::BLACKOUT) {
+        test.forbid_blackouts();
     }
     test.container_services(plan.settings.date);
     if plan.settings.disk == Disk::Ext4 {

@@ -277,7 +277,9 @@ impl Disks {
             Down::Graceful => disk.close_all(kernel, &mut self.corruption),
             Down::Crash => {
                 let drawn = disk.next_crash.take().unwrap_or_else(|| disk.crash_kind(kernel));
-                let is_power_cut = drawn != CrashKind::Clean && self.admit_power_cut(kernel.now);
+                let is_power_cut = drawn != CrashKind::Clean
+                    && kernel.progress.allows_power_cut(node)
+                    && self.admit_power_cut(kernel.now);
                 let kind = if is_power_cut { drawn } else { CrashKind::Clean };
                 if is_power_cut {
                     kernel.progress.power_cut(node);

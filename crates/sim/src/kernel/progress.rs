@@ -32,6 +32,7 @@ pub(crate) struct Work {
 
 /// The progress of a run. Without [`Self::add_member`], it counts only marks.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub(crate) struct Progress {
     /// The members, by the numbers of their nodes.
     members: Vec<Member>,
@@ -52,6 +53,8 @@ pub(crate) struct Progress {
     /// Whether the run takes each chance to catch an early confirmation, because it has few. Some syncs are then slow,
     /// and data counts as unsynced until its own sync has ended.
     pub(crate) is_eager: bool,
+    /// Whether a crash kills only the process, if a power cut would be that of a majority.
+    pub(crate) spares_majorities: bool,
 }
 
 #[derive(Debug)]
@@ -189,11 +192,19 @@ impl Progress {
     /// Whether several servers, and most of their kind, have lost power. A system that does not sync then loses data
     /// by design.
     pub(crate) fn has_majority_lost_power(&self) -> bool {
+        self.is_majority_with(None)
+    }
+
+    pub(crate) fn allows_power_cut(&self, node: NodeId) -> bool {
+        !self.spares_majorities || !self.is_majority_with(Some(node))
+    }
+
+    fn is_majority_with(&self, next: Option<NodeId>) -> bool {
         let mut groups: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
-        for member in &self.members {
+        for (node, member) in (0..).map(NodeId).zip(&self.members) {
             if let Member::Server(server) = member {
                 let (hit, size) = groups.entry(server.group).or_default();
-                *hit += usize::from(server.has_lost_power);
+                *hit += usize::from(server.has_lost_power || next == Some(node));
                 *size += 1;
             }
         }

@@ -184,6 +184,7 @@ fn configure_core(
     enter(world.shared.id, |core| {
         core.has_chaos = test.chaos.is_some();
         core.disks.power_cuts_left = test.power_cuts_max;
+        core.kernel.progress.spares_majorities = test.chaos.as_ref().is_some_and(|it| it.spares_majorities);
         core.programs.is_legacy = version < Version::V3;
         core.kernel.epoch = SystemTime::UNIX_EPOCH + date.since_1970();
         core.disks.model =

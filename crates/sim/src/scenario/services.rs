@@ -14,6 +14,7 @@ use crate::random::choice::Choices;
 use crate::scenario::cluster::{MemberPlan, ProcessFuture};
 use crate::scenario::context::SimContext;
 use crate::scenario::date::Date;
+use crate::scenario::faults::chaos::Chaos;
 use crate::scenario::supervisor::Supervisor;
 use crate::scenario::{Node, Test};
 use crate::world::enter;
@@ -99,6 +100,12 @@ impl Test {
     pub fn limit_power_cuts(&mut self, count: u32) {
         self.describe(&("power cuts", count));
         self.power_cuts_max = Some(count);
+    }
+
+    /// Lets no fault take down a majority of a cluster, and no run cut the power of one. Call it after [`Self::chaos`].
+    pub fn forbid_blackouts(&mut self) {
+        self.describe(&"no blackouts");
+        self.chaos = self.chaos.take().map(Chaos::without_blackouts);
     }
 
     /// Adds the history to each failure's directory. `format` returns the name of each part, if it has one, and its text.

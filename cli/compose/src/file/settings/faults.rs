@@ -48,7 +48,7 @@ const PRESETS: [(&str, Preset); 3] =
     [("datacenter", Preset::Datacenter), ("swarm", Preset::Swarm), ("none", Preset::None)];
 
 /// Together, they have each family that the presets draw.
-const KINDS: [FaultKind; 7] = [
+const KINDS: [FaultKind; 8] = [
     FaultKind { name: "crash", families: &[FaultFamily::Crash] },
     FaultKind { name: "restart", families: &[FaultFamily::GracefulReboot] },
     FaultKind { name: "pause", families: &[FaultFamily::Pause] },
@@ -77,4 +77,5 @@ const KINDS: [FaultKind; 7] = [
         name: "disk",
         families: &[FaultFamily::ShortIo, FaultFamily::DiskStall, FaultFamily::DiskThrottle],
     },
+    FaultKind::BLACKOUT,
 ];

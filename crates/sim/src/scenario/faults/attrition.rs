@@ -149,6 +149,8 @@ pub(crate) struct Limits {
     pub(super) attrition: Attrition,
     /// See [`Chaos::without_first_start_crashes`](crate::Chaos::without_first_start_crashes).
     pub(super) spares_first_start: bool,
+    /// Whether even an outage leaves most servers of a kind up.
+    pub(super) spares_majorities: bool,
 }
 
 impl Limits {
@@ -168,7 +170,7 @@ impl Limits {
     pub(super) fn victims(&self, cluster: &Cluster, index: usize, is_pause: bool) -> Option<Vec<usize>> {
         let together = together(cluster, index, self.attrition.scope);
         let (down, count) = cluster.group_of(index);
-        let down_max = self.attrition.down_max.unwrap_or(if count < 3 { 1 } else { (count - 1) / 2 });
+        let down_max = self.attrition.down_max.unwrap_or(minority(count));
         let is_within_limit =
             (down_max > 0 || is_pause) && down + together.len() <= down_max.max(together.len());
         let is_spared = !is_pause && together.iter().any(|index| self.spares(cluster, *index));
@@ -176,10 +178,11 @@ impl Limits {
             .then_some(together)
     }
 
-    /// Whether an outage may take down the server at `index`. Only a `down_max` that the test has set limits it.
+    /// Whether an outage may take down the server at `index`. Only the settings of the test limit it.
     pub(super) fn allows_outage(&self, cluster: &Cluster, index: usize) -> bool {
-        let (down, _) = cluster.group_of(index);
-        let is_within_limit = self.attrition.down_max.is_none_or(|down_max| down < down_max);
+        let (down, count) = cluster.group_of(index);
+        let down_max = self.attrition.down_max.or(self.spares_majorities.then(|| minority(count)));
+        let is_within_limit = down_max.is_none_or(|down_max| down < down_max);
         is_within_limit
             && cluster.is_up(index)
             && !self.spares(cluster, index)
@@ -271,6 +274,11 @@ fn together(cluster: &Cluster, index: usize, scope: AttritionScope) -> Vec<usize
         None => vec![index],
         mine => (0..cluster.len()).filter(|other| key(*other) == mine).collect(),
     }
+}
+
+/// The most servers of `count` that are down at a time, by default.
+const fn minority(count: usize) -> usize {
+    if count < 3 { 1 } else { (count - 1) / 2 }
 }
 
 const fn millis(start: u64, end: u64) -> Range<Duration> {

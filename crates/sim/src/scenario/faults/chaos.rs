@@ -36,6 +36,7 @@ pub struct Chaos {
     pub(super) without: Vec<FaultFamily>,
     pub(super) spares_first_start: bool,
     pub(super) has_process_kills: bool,
+    pub(crate) spares_majorities: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -105,6 +106,7 @@ impl Chaos {
             without: Vec::new(),
             spares_first_start: false,
             has_process_kills: false,
+            spares_majorities: false,
         }
     }
 
@@ -188,6 +190,10 @@ impl Chaos {
         Self { spares_first_start: true, ..self }
     }
 
+    pub(crate) fn without_blackouts(self) -> Self {
+        Self { spares_majorities: true, ..self }
+    }
+
     /// The network and the disks that the test has set, and no drawn fault.
     pub(crate) fn baseline(&self) -> Self {
         let Self { duration, storage, network, .. } = self.clone();
@@ -244,6 +250,9 @@ impl fmt::Debug for Chaos {
         }
         if self.has_process_kills {
             fields.field("has_process_kills", &true);
+        }
+        if self.spares_majorities {
+            fields.field("spares_majorities", &true);
         }
         fields.finish()
     }

@@ -114,12 +114,17 @@ impl Outages {
         Some(Undo::Boot(servers))
     }
 
+    /// If the test forbids that, cuts the power of one server.
     pub(super) async fn cut_all_power(&self, decider: &Decider<'_>, fired: Option<Fired>) -> Option<()> {
         let cluster = decider.cluster();
         if !self.families.contains(&FaultFamily::Crash) || cluster.is_healed() {
             return Some(());
         }
-        self.cut_power(decider, fired, &self.limits.servers(cluster), &self.short_downtime()).await
+        let mut servers = self.limits.servers(cluster);
+        if self.limits.spares_majorities && !servers.is_empty() {
+            servers = vec![focus(decider, &servers, fired)?];
+        }
+        self.cut_power(decider, fired, &servers, &self.short_downtime()).await
     }
 
     /// Kills the process of `node`, whose page cache survives, and boots it again.

@@ -146,7 +146,11 @@ impl Chaos {
     }
 
     pub(super) fn limits(&self, attrition: Attrition) -> Limits {
-        Limits { attrition, spares_first_start: self.spares_first_start }
+        Limits {
+            attrition,
+            spares_first_start: self.spares_first_start,
+            spares_majorities: self.spares_majorities,
+        }
     }
 
     /// The families that are on, and that the test has not left out.
