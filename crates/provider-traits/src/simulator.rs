@@ -53,6 +53,8 @@ pub trait Simulator {
     fn set_children(&self, program: ProgramId, children: &[u32]);
     /// Returns the next of those that a fault kills. [`Self::log_site_fault`] logs the kill.
     fn poll_kill(&self, program: ProgramId, cx: &mut Context<'_>) -> Poll<u32>;
+    /// Notes that `program` is process 1, and has no handler for its request to stop.
+    fn note_discarded_stop(&self, program: ProgramId);
     /// Adds the CPU time of a program's processes to that of the run. Destructors may call this.
     fn add_cpu_time(&self, time: Duration);
     /// Whether the simulator wants calls of [`Self::note_file`].

@@ -56,6 +56,9 @@ impl Conductor {
             Some(commands) => _ = until(healed, commands.drive()).await,
             None => healed.await,
         }
+        while context.has_late_restart() {
+            context.sleep(RESTART_POLL_TIME).await;
+        }
         system.supervisor.end_faults();
         system.healed.request();
         if let Some(commands) = &mut commands {
@@ -100,5 +103,6 @@ pub(super) fn time_max(plan: &Plan) -> Duration {
     plan.timeout() * 11 + Duration::from_secs(314)
 }
 
+const RESTART_POLL_TIME: Duration = Duration::from_millis(100);
 const LATE_SETUP: &str =
     "a program called `setup_complete` after faults had begun: set `x-samestep.ready` to `setup_complete`";

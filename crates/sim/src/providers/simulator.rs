@@ -166,6 +166,10 @@ impl Simulator for NodeHandle {
         enter(self.world, |core| core.programs.poll_kill(&mut core.kernel, program, waker))
     }
 
+    fn note_discarded_stop(&self, program: ProgramId) {
+        enter(self.world, |core| core.programs.note_discarded_stop(program));
+    }
+
     fn add_cpu_time(&self, time: Duration) {
         try_enter(self.world, |core| core.diagnostics.cpu_time += time);
     }

@@ -74,6 +74,8 @@ pub(crate) struct RunReport {
     pub(crate) has_torn_page: bool,
     /// Whether samestep-guest has run a program.
     pub(crate) has_programs: bool,
+    /// See [`Version::V6`](crate::scenario::version::Version::V6).
+    pub(crate) has_waited_for_grace: bool,
     /// The files of each node at the end. Empty unless they were kept.
     #[serde(skip)]
     pub(crate) disks: Vec<DiskImage>,
@@ -307,6 +309,7 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
         has_ext4: core.disks.model != DiskModel::Posix,
         has_torn_page: core.disks.has_torn_page(),
         has_programs: core.programs.has_hosts(),
+        has_waited_for_grace: core.programs.has_waited_for_grace,
         disks,
         work: core.kernel.progress.measured.clone(),
         rank: if core.kernel.progress.has_first_start_crash {

@@ -22,11 +22,11 @@ use crate::run::RunReport;
 use crate::run::branch::{Branch, Course};
 use crate::run::contained;
 use crate::run::inspection::Inspection;
-use crate::run::request::{OLDER_MODEL, Outcome, Request};
+use crate::run::request::{OLDER_MODEL, OLDER_RESTART, Outcome, Request};
 use crate::run::run_one_then;
 use crate::run::selection::{Selection, Selector, selector_of, setup_choices};
 use crate::scenario::Finishers;
-use crate::scenario::cluster::{Cluster, Ending, FaultStop, with_causes};
+use crate::scenario::cluster::{Cluster, Ending, FaultStop, GRACE_MAX, with_causes};
 use crate::scenario::date::Date;
 use crate::scenario::fault_injector::FaultContext;
 use crate::scenario::faults::chaos::Chaos;
@@ -161,6 +161,9 @@ fn caveat(report: &RunReport, version: Version, date: Date, fixed_date: Option<D
     if version < Version::V4 && (report.has_ext4 || report.has_programs) {
         return Some(OLDER_MODEL.to_owned());
     }
+    if version < Version::V6 && report.has_waited_for_grace {
+        return Some(OLDER_RESTART.to_owned());
+    }
     let fixed = fixed_date.filter(|fixed| *fixed != date)?;
     Some(format!("this line keeps its date, {date}, although the test now begins on {fixed}"))
 }
@@ -168,8 +171,10 @@ fn caveat(report: &RunReport, version: Version, date: Date, fixed_date: Option<D
 /// Those of the replay line, if the request has one.
 fn version_and_date(test: &Test, request: &Request, hash: u64) -> (Version, Date) {
     let of_line = request.config.map(|config| Version::of(config, hash));
-    let (version, date) =
-        of_line.map_or((Version::CURRENT, test.date), |(version, date)| (version, Some(date)));
+    let (version, date) = of_line
+        .map_or((Version::current(test.supervisor.is_some()), test.date), |(version, date)| {
+            (version, Some(date))
+        });
     (version, if test.has_containers { date.unwrap_or_else(Date::tomorrow) } else { Date::FIXED })
 }
 
@@ -246,6 +251,7 @@ fn time_limit(test: &Test, chaos_time: Option<Duration>, crash_point: &CrashPoin
         .unwrap_or_default()
         .saturating_add(test.liveness_limit.saturating_mul(phases))
         .saturating_add(recovery)
+        .saturating_add(if test.supervisor.is_some() { GRACE_MAX } else { Duration::ZERO })
 }
 
 fn run_plan(request: &Request, selection: &Selection, test: &Test, selector: &Selector) -> RunPlan {
@@ -366,6 +372,7 @@ impl Phases {
             return Ok(None);
         }
         self.heal();
+        self.cluster.wait_for_restarts().await;
         if !have_ended {
             self.liveness().await;
         }

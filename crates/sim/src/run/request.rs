@@ -206,7 +206,7 @@ impl Outcome {
 
     /// Whether the replay line was saved with models that this release does not keep.
     pub(crate) fn has_older_model(&self) -> bool {
-        self.caveat.as_deref() == Some(OLDER_MODEL)
+        matches!(self.caveat.as_deref(), Some(OLDER_MODEL | OLDER_RESTART))
     }
 
     /// The cause of the first failure: see [`cause_of`].
@@ -228,3 +228,4 @@ impl Outcome {
 
 pub(super) const OLDER_MODEL: &str =
     "this line was saved before a correction of the simulated Linux and ext4, so the run may differ";
+pub(super) const OLDER_RESTART: &str = "this line was saved before a correction of restarts, which now wait for `stop_grace_period`, so the run differs";

@@ -477,6 +477,7 @@ impl Test {
                 fails_on_crash_loop: false,
                 fails_on_shutdown_error: false,
                 is_auditor: false,
+                has_own_grace: false,
                 image: None,
                 aliases: Vec::new(),
                 after_setup: None,

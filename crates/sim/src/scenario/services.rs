@@ -156,6 +156,7 @@ impl Test {
         member.group = group.unwrap_or(member.group);
         member.peer.ip = service.address;
         member.aliases = service.aliases;
+        member.has_own_grace = true;
         Node { test: self, first: index }
     }
 }
@@ -175,6 +176,11 @@ impl SimContext {
         enter(self.providers().boot_id.world, |core| {
             core.disks.keep_only(&mut core.kernel, self.node(), tops);
         });
+    }
+
+    /// Whether a server is still in a shutdown that began before the faults ended.
+    pub fn has_late_restart(&self) -> bool {
+        enter(self.providers().boot_id.world, |core| core.programs.late_restarts > 0)
     }
 
     /// The storage of the disk that [`Test::add_volume`] has added at this position.

@@ -16,10 +16,15 @@ pub(crate) enum Version {
     V4,
     /// Outages can hand over, and disks can hang.
     V5,
+    /// The restart of a service waits for its grace period. Earlier lines do that too, and their replay says so.
+    V6,
 }
 
 impl Version {
-    pub(crate) const CURRENT: Self = Self::V5;
+    /// The version of a new line. The last one changes only the runs of a Compose file.
+    pub(crate) const fn current(is_supervised: bool) -> Self {
+        if is_supervised { Self::V6 } else { Self::V5 }
+    }
 
     /// The version that wrote a replay line with `config`, for the test whose description has this `hash`, and the date
     /// of its run. A line of another test counts as the last version with a date, or the last one without.
@@ -27,8 +32,10 @@ impl Version {
         let undated =
             [Self::V1, Self::V2, Self::V3].into_iter().find(|it| it.config(hash, Date::FIXED) == config);
         match (undated, Date::from_digits((config >> 32) as u32)) {
-            (None, Some(date)) if Self::V4.config(hash, date) == config => (Self::V4, date),
-            (None, Some(date)) => (Self::V5, date),
+            (None, Some(date)) => {
+                let earlier = [Self::V4, Self::V5].into_iter().find(|it| it.config(hash, date) == config);
+                (earlier.unwrap_or(Self::V6), date)
+            }
             _ => (undated.unwrap_or(Self::V3), Date::FIXED),
         }
     }
@@ -41,6 +48,7 @@ impl Version {
             Self::V3 => hash ^ 0x0300_0000_0000_0003,
             Self::V4 => u64::from(date.to_digits()) << 32 | hash & 0xffff_ffff,
             Self::V5 => Self::V4.config(hash, date) ^ 0x0500_0005,
+            Self::V6 => Self::V4.config(hash, date) ^ 0x0600_0006,
         }
     }
 }

@@ -90,6 +90,9 @@ impl Member {
             self.kill_time = Some(self.providers.time().now().saturating_add(self.grace));
             return Poll::Ready(Interruption::Signal(self.stop_signal));
         }
+        if self.kill_time.is_some() && self.reporter.discarded.contains(&self.stop_signal) {
+            self.registration.note_discarded_stop();
+        }
         if let Poll::Ready(child) = self.registration.poll_kill(cx) {
             return Poll::Ready(Interruption::KillChild(child));
         }

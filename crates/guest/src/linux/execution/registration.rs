@@ -79,6 +79,12 @@ impl Registration {
         }
     }
 
+    pub(super) fn note_discarded_stop(&self) {
+        if let Some((simulator, program)) = &self.entry {
+            simulator.note_discarded_stop(*program);
+        }
+    }
+
     /// Records that the program gets a signal of the test.
     pub(super) fn note_signal(&mut self, signal: u8, now: Duration) {
         self.signals.insert(signal, now);

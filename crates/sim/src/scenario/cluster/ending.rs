@@ -203,7 +203,7 @@ impl Stages<'_> {
 /// Time for the shutdown of a plain task. A server with a program has this time in addition to its grace period.
 const SHUTDOWN_TIME: Duration = Duration::from_secs(5);
 /// Bounds the run if a program ignores SIGTERM and has an endless grace period.
-const GRACE_MAX: Duration = Duration::from_secs(3_600);
+pub(crate) const GRACE_MAX: Duration = Duration::from_secs(3_600);
 const PROBATION_TIME: Duration = Duration::from_secs(120);
 const PROBATION_STEP: Duration = Duration::from_millis(100);
 /// Bounds of the delay of a restart in the probation. They limit its cost, and leave time for several boots.

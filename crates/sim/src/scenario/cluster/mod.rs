@@ -3,6 +3,7 @@
 mod boots;
 mod ending;
 mod fault_stop;
+mod grace;
 mod signals;
 mod supervision;
 
@@ -34,7 +35,7 @@ use crate::scenario::race::{Either, race};
 use crate::world::{SimJoinHandle, SimWorld, WeakSimWorld, enter};
 use boots::Boots;
 
-pub(crate) use ending::Ending;
+pub(crate) use ending::{Ending, GRACE_MAX};
 pub(crate) use fault_stop::FaultStop;
 
 /// The work of a member during one boot.
@@ -60,6 +61,8 @@ pub(crate) struct MemberPlan {
     pub(crate) fails_on_shutdown_error: bool,
     /// Whether the member is the auditor, which runs only the final checks.
     pub(crate) is_auditor: bool,
+    /// Whether a shutdown waits for the grace period of its program, as Docker does.
+    pub(crate) has_own_grace: bool,
     /// The files that the disk has before the first boot.
     pub(crate) image: Option<DiskImage>,
     /// Further names for lookups.
@@ -310,6 +313,9 @@ impl Cluster {
         while indices.iter().any(is_ending) && time.now() < until {
             time.sleep((grace / 20).max(Duration::from_micros(1))).await;
         }
+        for index in indices {
+            self.wait_for_program(*index).await;
+        }
         // Healing has booted the members again.
         for index in indices.iter().filter(|index| self.is_leaving(**index) && !self.refuses_faults()) {
             self.take_down(*index, Down::Graceful);
@@ -330,7 +336,9 @@ impl Cluster {
     }
 
     fn end_shutdown(&self, index: usize) {
-        if self.is_leaving(index) {
+        if self.is_in_grace(index) {
+            self.restart_after_grace(index);
+        } else if self.is_leaving(index) {
             self.take_down(index, Down::Graceful);
             self.bring_up(index);
         }

@@ -257,7 +257,7 @@ mod tests {
             let families = chaos
                 .resolve(
                     &mut Choices::drawn(seed),
-                    Version::CURRENT,
+                    Version::V5,
                     &Parts { has_servers: true, ..Parts::default() },
                 )
                 .on;

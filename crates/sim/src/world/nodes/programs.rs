@@ -26,6 +26,10 @@ pub(crate) struct Programs {
     pub(crate) signalled: BTreeSet<NodeId>,
     /// See [`Host::directory_seed`](samestep_provider_traits::Host::directory_seed).
     pub(crate) directory_seed: u64,
+    /// Number of containers whose shutdown has outlasted the faults, and that have not booted again.
+    pub(crate) late_restarts: usize,
+    /// Whether a shutdown has gone on where replay lines before version 6 had a kill.
+    pub(crate) has_waited_for_grace: bool,
     pub(crate) sdk: Sdk,
     pub(crate) sites: CodeSites,
     /// The nodes that have started a program, in any boot.
@@ -39,6 +43,7 @@ pub(crate) struct Programs {
 struct Program {
     node: Option<NodeId>,
     grace: Option<Duration>,
+    is_stop_discarded: bool,
     signals: VecDeque<u8>,
     /// The other processes than its first, each with the time of its start.
     children: BTreeMap<u32, SimTime>,
@@ -203,6 +208,15 @@ impl Programs {
     /// The longest grace period of the running programs of `node`. `None` if none accepts a request to stop.
     pub(crate) fn grace(&self, node: NodeId) -> Option<Duration> {
         self.of_node(node).filter_map(|program| program.grace).max()
+    }
+
+    pub(crate) fn note_discarded_stop(&mut self, id: ProgramId) {
+        self.running.entry(id).and_modify(|program| program.is_stop_discarded = true);
+    }
+
+    /// Whether `node` runs a program that can notice a request to stop. Another one cannot tell when its grace period began.
+    pub(crate) fn hears_stop(&self, node: NodeId) -> bool {
+        self.of_node(node).any(|program| program.grace.is_some() && !program.is_stop_discarded)
     }
 
     /// The time and the status of the end of the last program in this boot of `node`. `None` if a program still runs.
