@@ -71,6 +71,9 @@ impl<'a> Report<'a> {
         {
             let _ = writeln!(text, "the test command {} ended in no run", command.name);
         }
+        if let Some((tried, total)) = findings.tally.combinations() {
+            let _ = writeln!(text, "the runs had {tried} of {total} combinations of `vary`");
+        }
         let _ = write!(text, "{known_text}{}", tally::faults_text(&findings.tally));
         let _ = match self.doubt() {
             Some(reason) => writeln!(text, "\nINCONCLUSIVE: {reason}"),
@@ -129,6 +132,7 @@ impl<'a> Report<'a> {
             "causes": self.causes().map(cause).collect::<Value>(),
             "known": known.map(|(text, it)| json!({ "text": text, "runs": it.runs, "message": it.example })).collect::<Value>(),
             "properties": self.properties().map(property).collect::<Value>(),
+            "combinations": counters.combinations().map(|(tried, total)| json!({ "tried": tried, "total": total })),
             "faults": tally::faults_json(&counters),
             "strategies": tally::strategies_json(&counters),
             "notes": notes.filter(|line| !line.is_empty()).collect::<Value>(),

@@ -1,7 +1,7 @@
 //! The values of the variables that a Compose file varies.
 //!
 //! Each is a decision on the tape of its run. Unlike other decisions, it also holds in a
-//! shared start. So all runs with one start draw the same values.
+//! shared start. So all runs with one start have the same values.
 
 use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape, is_branched};
 use crate::random::setup_sites::SETTINGS;
@@ -16,12 +16,13 @@ pub(crate) enum Settings {
 }
 
 impl Settings {
-    /// Those of a run with these decisions. If the run draws its decisions, `seed` decides.
+    /// Those of a run with these decisions. If the run draws its decisions and has none of these, `seed` decides.
     pub(crate) fn of(tape: Option<&Tape>, seed: u64) -> Self {
-        let Some(tape) = tape.filter(|tape| !is_branched(tape)) else { return Self::Drawn(seed) };
-        Self::Taped(
-            tape.iter().filter(|(key, _)| is_setting(key)).map(|(key, value)| (*key, *value)).collect(),
-        )
+        let Some(tape) = tape.filter(|tape| !is_branched(tape) || tape.keys().any(is_setting)) else {
+            return Self::Drawn(seed);
+        };
+        let changed = tape.iter().filter(|(key, value)| is_setting(key) && **value > 0);
+        Self::Taped(changed.map(|(key, value)| (*key, *value)).collect())
     }
 
     /// Returns the entry for the variable at `index`, which has `count` values.

@@ -78,6 +78,8 @@ pub struct Test {
     pub(crate) settings: Settings,
     /// The decisions about those that do not have their default outcome.
     pub(crate) chosen_settings: Tape,
+    /// The number of values of each varied variable.
+    pub(crate) setting_counts: Vec<usize>,
     pub(crate) chaos: Option<Chaos>,
     pub(crate) invariants: Vec<Box<dyn Invariant>>,
     pub(crate) injectors: Vec<(Name, Injector)>,
@@ -168,6 +170,7 @@ impl Test {
             power_cuts_max: None,
             settings: Settings::Taped(Tape::new()),
             chosen_settings: Tape::new(),
+            setting_counts: Vec::new(),
             chaos: None,
             invariants: Vec::new(),
             injectors: Vec::new(),

@@ -72,6 +72,7 @@ impl Test {
 
     /// Picks a value for each variable, from the numbers of their values. A shared start has them too.
     pub fn pick_settings(&mut self, counts: &[usize]) -> Vec<usize> {
+        self.setting_counts = counts.to_vec();
         let pick = |(index, count): (u32, &usize)| {
             let (key, value) = self.settings.pick(index, *count as u64);
             self.chosen_settings.extend((value > 0).then_some((key, value)));

@@ -2,6 +2,7 @@
 
 pub(super) mod branches;
 mod code_sites;
+mod combinations;
 mod explain;
 pub(super) mod outlines;
 mod schedule;
@@ -56,9 +57,9 @@ pub(crate) struct Prelude {
 
 impl Prelude {
     fn schedule(&self, master_seed: u64) -> Schedule {
-        let has_settings = self.without_faults.summary.as_ref().is_some_and(|it| it.has_settings);
+        let counts = &self.without_faults.parts.settings;
         let mut schedule =
-            Schedule::new(master_seed, Some(Starts::new(master_seed, has_settings)), self.lengths.clone());
+            Schedule::new(master_seed, Some(Starts::new(master_seed, counts)), self.lengths.clone());
         schedule.facts.learn(&self.without_faults);
         schedule.corpora.steps = steps::plan(&self.without_faults, &self.lengths);
         schedule

@@ -5,8 +5,10 @@
 
 use std::time::Duration;
 
+use crate::campaign::search::combinations::Combinations;
 use crate::campaign::search::work::WorkSummary;
 use crate::kernel::progress::Work;
+use crate::random::choice::Tape;
 use crate::random::stream::Stream;
 use crate::run::outline::{Outline, quiet_time};
 use crate::run::request::{Outcome, Request, Scenario};
@@ -45,6 +47,9 @@ pub(super) struct Starts {
     /// The value of `count` at which the next shared start begins.
     next_start: usize,
     runs_per_start_max: usize,
+    combinations: Combinations,
+    /// The settings of the current shared start.
+    settings: Tape,
 }
 
 impl Lengths {
@@ -105,22 +110,35 @@ impl Lengths {
 }
 
 impl Starts {
-    /// The runs of one start have the same settings. So if the test varies them, starts change often.
-    pub(super) fn new(master_seed: u64, has_settings: bool) -> Self {
+    /// The runs of one start have the same settings. So if the test varies them, starts change often. `counts` has
+    /// the number of values of each variable.
+    pub(super) fn new(master_seed: u64, counts: &[usize]) -> Self {
         // A short value keeps the replay line short.
         let start = Stream::from_seed(master_seed).fork("starts").nth(0) >> 36;
-        let runs_per_start_max = if has_settings { RUNS_PER_SETTINGS } else { RUNS_PER_START_MAX };
-        Self { count: 0, start, next_start: 0, runs_per_start_max }
+        let runs_per_start_max = match counts.iter().product::<usize>() {
+            1 => RUNS_PER_START_MAX,
+            total => (RUNS_PER_ROUND / total).clamp(1, RUNS_PER_SETTINGS),
+        };
+        Self {
+            count: 0,
+            start,
+            next_start: 0,
+            runs_per_start_max,
+            combinations: Combinations::new(master_seed, counts),
+            settings: Tape::new(),
+        }
     }
 
-    /// The shared start of the next run with a new seed, or `None` if it has its own.
-    pub(super) fn next(&mut self) -> Option<u64> {
+    /// The shared start of the next run with a new seed, or `None` if it has its own. Adds its settings to `tape`.
+    pub(super) fn next(&mut self, tape: &mut Tape) -> Option<u64> {
         let has_own_start = self.count.is_multiple_of(CYCLE) || self.count < OWN_STARTS_FIRST;
         if !has_own_start && self.count >= self.next_start {
             self.start += 1;
+            self.settings = self.combinations.next();
             self.next_start = self.count + self.count.max(CYCLE).min(self.runs_per_start_max);
         }
         self.count += 1;
+        tape.extend(if has_own_start { self.combinations.next() } else { self.settings.clone() });
         (!has_own_start).then_some(self.start)
     }
 
@@ -159,6 +177,8 @@ const CYCLE: usize = 16;
 /// Number of runs at the beginning of a search that have a start of their own.
 pub(crate) const OWN_STARTS_FIRST: usize = 4;
 const RUNS_PER_START_MAX: usize = 256;
+/// This many runs meet all combinations of the settings, if there are no more of those.
+const RUNS_PER_ROUND: usize = 48;
 const RUNS_PER_SETTINGS: usize = 6;
 
 #[cfg(test)]

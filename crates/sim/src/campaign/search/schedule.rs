@@ -155,7 +155,7 @@ impl Schedule {
         if let Some(strategy) = row.strategy {
             tape.extend(Assignment { target, variant, ..Assignment::new(strategy) }.tape());
         }
-        let start = self.starts.as_mut().and_then(Starts::next);
+        let start = self.starts.as_mut().and_then(|starts| starts.next(&mut tape));
         // The seed draws all other decisions.
         let tape = (!tape.is_empty()).then(|| tape.into_iter().chain([(branch_key(0), 0)]).collect());
         Some(Replay { seed, config: None, tape: Outline { start, length }.join(tape) })

@@ -1,6 +1,6 @@
 //! Counts the runs of a search by their strategies, and by the faults that have acted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::kernel::fault_log::effects::Effect;
@@ -13,6 +13,8 @@ pub struct Tally {
     pub strategies: BTreeMap<&'static str, StrategyTally>,
     /// For each service and each kind of fault, the number of runs in which one has acted.
     pub faults: BTreeMap<String, BTreeMap<Effect, usize>>,
+    combinations: BTreeSet<Vec<bool>>,
+    combinations_max: usize,
 }
 
 /// The runs of one strategy.
@@ -29,12 +31,19 @@ pub struct StrategyTally {
 }
 
 impl Tally {
+    /// The number of combinations of varied values that runs had, and the number of all. `None` if nothing varies.
+    pub fn combinations(&self) -> Option<(usize, usize)> {
+        (self.combinations_max > 1).then_some((self.combinations.len(), self.combinations_max))
+    }
+
     pub(super) fn add(&mut self, outcome: &Outcome) {
         let strategy = self.strategies.entry(outcome.strategy.name()).or_default();
         strategy.runs += 1;
         strategy.failed_runs += usize::from(outcome.failure().is_some());
         strategy.events += outcome.report.events;
         strategy.time = strategy.time.saturating_add(outcome.simulated_time());
+        self.combinations_max = outcome.parts.settings.iter().product();
+        self.combinations.extend(outcome.summary.as_ref().map(|summary| summary.combination.clone()));
         for (service, effects) in outcome.summary.iter().flat_map(|summary| &summary.effects) {
             let counts = self.faults.entry(service.clone()).or_default();
             for (effect, has_acted) in effects {

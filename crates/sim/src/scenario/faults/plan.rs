@@ -34,6 +34,8 @@ pub(crate) struct Parts {
     pub(crate) clusters: Vec<Vec<NodeId>>,
     /// The servers that can get a new address.
     pub(crate) movable: Vec<NodeId>,
+    /// The number of values of each varied variable.
+    pub(crate) settings: Vec<usize>,
     pub(crate) has_setup: bool,
     pub(crate) is_supervised: bool,
     pub(crate) has_disk_failures: bool,

@@ -26,8 +26,8 @@ pub(crate) struct Summary {
     pub(crate) clients_end: Option<Duration>,
     /// Whether the run is void, because it needs the uptimes of the run without faults.
     pub(crate) needs_reference: bool,
-    /// Whether other runs can have other settings.
-    pub(crate) has_settings: bool,
+    /// For each value of each varied variable, whether this run has it.
+    pub(crate) combination: Vec<bool>,
 }
 
 impl Supervisor {
@@ -86,7 +86,7 @@ impl Supervisor {
             uptimes,
             clients_end: inner.clients_end(),
             needs_reference: inner.needs_reference,
-            has_settings: !inner.settings.values.is_empty(),
+            combination: inner.settings.values.iter().map(|(_, is_used)| *is_used).collect(),
         }
     }
 }
