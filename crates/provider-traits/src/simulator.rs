@@ -55,6 +55,8 @@ pub trait Simulator {
     fn poll_kill(&self, program: ProgramId, cx: &mut Context<'_>) -> Poll<u32>;
     /// Notes that `program` is process 1, and has no handler for its request to stop.
     fn note_discarded_stop(&self, program: ProgramId);
+    /// Returns a new seed for the random numbers of the program's kernel, once, if a run has branched from another.
+    fn take_entropy(&self, program: ProgramId) -> Option<u64>;
     /// Adds the CPU time of a program's processes to that of the run. Destructors may call this.
     fn add_cpu_time(&self, time: Duration);
     /// Whether the simulator wants calls of [`Self::note_file`].

@@ -214,6 +214,10 @@ impl Kernel {
         self.node.clock.set(answer.clocks, self.threads.are_all_waiting());
         self.expire();
         self.node.site_mode = answer.site_mode;
+        if let Some(seed) = answer.entropy {
+            self.node.entropy = Rng::new(seed);
+            self.node.cpu_generator = Rng::new(seed.rotate_left(16));
+        }
         if let Some(locks) = &answer.locks {
             self.node.files.set_foreign_locks(locks);
         }

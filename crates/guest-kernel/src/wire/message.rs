@@ -345,6 +345,8 @@ pub struct Answer {
     pub site_mode: SiteMode,
     /// The locks of the node's other kernels, if they have changed.
     pub locks: Option<Vec<HeldLock>>,
+    /// A new seed for all further random numbers.
+    pub entropy: Option<u64>,
 }
 
 /// The outcome of an operation.

@@ -170,6 +170,10 @@ impl Simulator for NodeHandle {
         enter(self.world, |core| core.programs.note_discarded_stop(program));
     }
 
+    fn take_entropy(&self, program: ProgramId) -> Option<u64> {
+        enter(self.world, |core| core.programs.take_entropy(program))
+    }
+
     fn add_cpu_time(&self, time: Duration) {
         try_enter(self.world, |core| core.diagnostics.cpu_time += time);
     }

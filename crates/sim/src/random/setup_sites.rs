@@ -29,6 +29,8 @@ pub(crate) const STRATEGY: u32 = 2_010;
 /// The node at which that strategy aims, and its variant.
 pub(crate) const TARGET: u32 = 2_011;
 pub(crate) const VARIANT: u32 = 2_012;
+/// Whether the programs get new random numbers at the end of a shared start.
+pub(crate) const NEW_ENTROPY: u32 = 2_013;
 /// The variables of `vary`.
 pub(crate) const SETTINGS: Range<u32> = 2_100..2_200;
 /// The first of the numbers of members.

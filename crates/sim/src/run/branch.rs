@@ -8,7 +8,8 @@ use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::random::choice::Tape;
+use crate::random::choice::{ChoiceFamily, Tape};
+use crate::random::setup_sites::NEW_ENTROPY;
 use crate::run::outline::Outline;
 use crate::run::request::Request;
 use crate::run::selection::{Selection, Selector, setup_choices};
@@ -78,11 +79,15 @@ impl Course {
         if let Some(redraw) = branch.redraw {
             redraw(&mut test);
         }
+        let has_new_entropy = test.choices.given(ChoiceFamily::Setup, NEW_ENTROPY) > 0;
         let selection = branch.selector.select(&mut test.choices, &request);
         let world = branch.world.upgrade().expect("a task must not outlive its world");
         enter(world.shared.id, |core| {
             core.reconfigure(selection.world_config(&request));
             selection.configure(core, &request, branch.has_containers);
+            if has_new_entropy {
+                core.programs.reseed(request.seed);
+            }
         });
         supervisor.set_length(selection.length);
         self.selection.replace(selection);

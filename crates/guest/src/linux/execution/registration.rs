@@ -85,6 +85,10 @@ impl Registration {
         }
     }
 
+    pub(super) fn take_entropy(&self) -> Option<u64> {
+        self.entry.as_ref().and_then(|(simulator, program)| simulator.take_entropy(*program))
+    }
+
     /// Records that the program gets a signal of the test.
     pub(super) fn note_signal(&mut self, signal: u8, now: Duration) {
         self.signals.insert(signal, now);

@@ -265,7 +265,14 @@ impl Session {
 
     fn answer(&mut self, events: Vec<Event>) -> Answer {
         let site_mode = self.sites.as_ref().map_or(SiteMode::Off, Sites::mode);
-        Answer { clocks: self.setup.node.clocks(), events, site_mode, locks: self.locks.take_change() }
+        let entropy = self.members.values().find_map(|member| member.registration.take_entropy());
+        Answer {
+            clocks: self.setup.node.clocks(),
+            events,
+            site_mode,
+            locks: self.locks.take_change(),
+            entropy,
+        }
     }
 
     /// Prepares another executable. `None` if that fails.

@@ -9,6 +9,7 @@ use crate::campaign::search::combinations::Combinations;
 use crate::campaign::search::work::WorkSummary;
 use crate::kernel::progress::Work;
 use crate::random::choice::Tape;
+use crate::random::setup_sites::{NEW_ENTROPY, key};
 use crate::random::stream::Stream;
 use crate::run::outline::{Outline, quiet_time};
 use crate::run::request::{Outcome, Request, Scenario};
@@ -48,7 +49,7 @@ pub(super) struct Starts {
     next_start: usize,
     runs_per_start_max: usize,
     combinations: Combinations,
-    /// The settings of the current shared start.
+    /// The entries that each run with the current shared start has.
     settings: Tape,
 }
 
@@ -135,6 +136,7 @@ impl Starts {
         if !has_own_start && self.count >= self.next_start {
             self.start += 1;
             self.settings = self.combinations.next();
+            self.settings.insert(key(NEW_ENTROPY), 1);
             self.next_start = self.count + self.count.max(CYCLE).min(self.runs_per_start_max);
         }
         self.count += 1;

@@ -10,6 +10,7 @@ use super::code_sites::CodeSites;
 use super::sdk::Sdk;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
+use crate::random::stream::Stream;
 
 /// The programs of a world.
 #[derive(Debug, Default)]
@@ -44,6 +45,8 @@ struct Program {
     node: Option<NodeId>,
     grace: Option<Duration>,
     is_stop_discarded: bool,
+    /// A new seed for its random numbers, which it has not taken yet.
+    entropy: Option<u64>,
     signals: VecDeque<u8>,
     /// The other processes than its first, each with the time of its start.
     children: BTreeMap<u32, SimTime>,
@@ -193,6 +196,16 @@ impl Programs {
     /// Whether the kill of a child explains the exit of the program on `node`. It explains only one.
     pub(crate) fn take_lost_child(&mut self, node: NodeId) -> bool {
         self.boots.get_mut(&node).is_some_and(|boot| std::mem::take(&mut boot.has_lost_child))
+    }
+
+    /// Gives each running program new random numbers.
+    pub(crate) fn reseed(&mut self, seed: u64) {
+        let mut random = Stream::from_seed(seed).fork("entropy");
+        self.running.values_mut().for_each(|program| program.entropy = Some(random.next_u64()));
+    }
+
+    pub(crate) fn take_entropy(&mut self, id: ProgramId) -> Option<u64> {
+        self.running.get_mut(&id)?.entropy.take()
     }
 
     /// Whether any node has started a program.
