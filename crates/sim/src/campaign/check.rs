@@ -175,7 +175,8 @@ impl Check {
     ///
     /// The first 32 runs have new seeds. Up to half of the later ones are branches: they replay a run up to a rare
     /// check or sequence of disk calls, and continue with other random decisions. Most of the others also stall
-    /// threads of executables, at the instructions that touch shared data.
+    /// threads of executables, at the instructions that touch shared data. Some break connections in the middle of a
+    /// write, or hit only one kind of server.
     pub fn seeds(self, count: usize) -> Self {
         self.iterations(IterationControl::FixedCount(count))
     }

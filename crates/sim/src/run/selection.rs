@@ -77,6 +77,7 @@ fn parts_of(test: &Test) -> Parts {
         is_supervised: test.supervisor.is_some(),
         has_disk_failures: test.supervisor.as_ref().is_some_and(|it| !it.disk_failures().is_empty()),
         settings: test.setting_counts.clone(),
+        has_power_cuts: test.power_cuts_max != Some(0),
         has_servers: test.members.iter().any(|member| member.peer.role == Role::Server),
         has_setup: !test.setups.is_empty() && !test.awaits_setup_complete,
         is_short: false,

@@ -30,13 +30,13 @@ pub(super) struct Schedule {
     offset: usize,
     /// One for each row.
     counters: Vec<Counter>,
-    /// The lowest position of the rows that have applied last. A row that begins to apply starts there.
-    position: u64,
 }
 
 /// The knowledge about the system and its test, from the runs so far.
 #[derive(Default)]
 pub(super) struct Facts {
+    /// Number of runs before the next one.
+    pub(super) runs: usize,
     admitted: BTreeSet<Strategy>,
     pub(super) parts: Parts,
     pub(super) seen: Seen,
@@ -73,6 +73,8 @@ struct Counter {
     runs: usize,
     /// Each run advances it by the inverse of the row's weight.
     position: u64,
+    /// Whether the row has no more runs in this generation.
+    is_exhausted: bool,
 }
 
 impl Schedule {
@@ -85,15 +87,7 @@ impl Schedule {
         };
         let facts = Facts { has_short_runs: lengths.shortest().is_some(), ..Facts::default() };
         let offset = index(&mut Stream::from_seed(master_seed).fork("targets"), 1 << 16);
-        Self {
-            facts,
-            corpora,
-            starts,
-            lengths,
-            offset,
-            counters: vec![Counter::default(); ROWS.len()],
-            position: 0,
-        }
+        Self { facts, corpora, starts, lengths, offset, counters: vec![Counter::default(); ROWS.len()] }
     }
 
     pub(super) fn learn(&mut self, replay: &Replay, outcome: &Outcome) {
@@ -112,18 +106,12 @@ impl Schedule {
         self.facts.has_sites = self.corpora.sites.has_sites();
         self.corpora.branches = self.corpora.features.branches(branches_max).into();
         let has_branches = !self.corpora.branches.is_empty();
-        let weight = |row: &Row| {
-            let applies = row.strategy.is_none_or(|it| self.facts.admits(it)) && (row.applies)(&self.facts);
-            let weights = if self.starts.is_some() { row.command } else { row.rust };
-            u64::from(applies) * u64::from(weights[usize::from(made >= LONG_SEARCH_MIN)])
-        };
-        let mut rows: Vec<(usize, u64)> =
-            ROWS.iter().map(weight).enumerate().filter(|(_, it)| *it > 0).collect();
-        for counter in &mut self.counters {
-            counter.position = counter.position.max(self.position);
+        self.counters.iter_mut().for_each(|counter| counter.is_exhausted = false);
+        let mut generation = Vec::new();
+        for (runs, seed) in (made..).zip(seeds) {
+            self.facts.runs = runs;
+            generation.push(self.next(seed));
         }
-        let mut generation: Vec<Replay> = seeds.map(|seed| self.next(&mut rows, seed)).collect();
-        self.position = rows.iter().map(|(index, _)| self.counters[*index].position).min().unwrap_or(0);
         if has_branches {
             // A branch has the start of an earlier run, and a worker has a snapshot of only one start.
             generation.sort_by_cached_key(|replay| replay.outline().start);
@@ -131,18 +119,34 @@ impl Schedule {
         generation
     }
 
-    /// `rows` has the indices of those that apply, with their weights. Removes the rows that have no more runs.
-    fn next(&mut self, rows: &mut Vec<(usize, u64)>, seed: u64) -> Replay {
+    fn next(&mut self, seed: u64) -> Replay {
         loop {
-            let lowest = rows.iter().min_by_key(|(index, _)| self.counters[*index].position);
-            let (index, weight) = *lowest.expect("plain seeds or bursts must always apply");
-            if let Some(replay) = self.run_of(&ROWS[index], self.counters[index].runs, seed) {
-                self.counters[index].runs += 1;
-                self.counters[index].position += STRIDE / weight;
-                return replay;
-            }
-            rows.retain(|(other, _)| *other != index);
+            let index = self.lowest();
+            let replay = self.run_of(&ROWS[index], self.counters[index].runs, seed);
+            self.counters[index].is_exhausted = replay.is_none();
+            let Some(replay) = replay else { continue };
+            self.counters[index].runs += 1;
+            self.counters[index].position += STRIDE / self.weight(&ROWS[index]);
+            // A row gains no credit while it does not apply.
+            let position = self.counters[self.lowest()].position;
+            self.counters.iter_mut().for_each(|counter| counter.position = counter.position.max(position));
+            return replay;
         }
+    }
+
+    /// The index of the row that applies, and is furthest below its share.
+    fn lowest(&self) -> usize {
+        let rows = (0..ROWS.len())
+            .filter(|index| !self.counters[*index].is_exhausted && self.weight(&ROWS[*index]) > 0);
+        rows.min_by_key(|index| self.counters[*index].position)
+            .expect("plain seeds or bursts must always apply")
+    }
+
+    /// 0 if the row does not apply.
+    fn weight(&self, row: &Row) -> u64 {
+        let applies = row.strategy.is_none_or(|it| self.facts.admits(it)) && (row.applies)(&self.facts);
+        let weights = if self.starts.is_some() { row.command } else { row.rust };
+        u64::from(applies) * u64::from(weights[usize::from(self.facts.runs >= LONG_SEARCH_MIN)])
     }
 
     fn run_of(&mut self, row: &Row, turn: usize, seed: u64) -> Option<Replay> {
@@ -187,6 +191,11 @@ impl Facts {
         self.has_leader |= outcome.report.coverage.has_leader;
     }
 
+    /// Whether servers write and have clients, and none calls a server of another kind.
+    pub(super) fn is_store(&self) -> bool {
+        self.seen.has_disk_changes && self.seen.has_connections && self.seen.dependencies.is_empty()
+    }
+
     pub(super) fn admits(&self, strategy: Strategy) -> bool {
         self.admitted.contains(&strategy)
     }
@@ -195,3 +204,51 @@ impl Facts {
 /// After this many runs, a search has found the bugs that are easy to reach.
 const LONG_SEARCH_MIN: usize = 64;
 const STRIDE: u64 = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::super::outlines::Starts;
+    use super::{Lengths, NodeId, ROWS, Schedule, Strategy};
+
+    /// The runs of each strategy in a search of two clusters, of which the second calls the first.
+    fn counts(admitted: &[Strategy], runs: u64) -> Vec<usize> {
+        let mut schedule = Schedule::new(1, Some(Starts::new(1, &[])), Lengths::default());
+        let facts = &mut schedule.facts;
+        facts.admitted.extend(admitted);
+        facts.has_short_runs = true;
+        facts.has_leader = true;
+        facts.parts.clusters = vec![vec![NodeId(0)], vec![NodeId(1)]];
+        facts.parts.movable = vec![NodeId(0)];
+        facts.seen.dependencies.insert(NodeId(0));
+        facts.seen.parents.insert(NodeId(1));
+        facts.seen.has_connections = true;
+        facts.seen.has_disk_changes = true;
+        schedule.generation(0, 0..runs, 0);
+        let count = |strategy: &Strategy| {
+            let rows = ROWS.iter().zip(&schedule.counters).filter(|(row, _)| row.strategy == Some(*strategy));
+            rows.map(|(_, counter)| counter.runs).sum()
+        };
+        admitted.iter().map(count).collect()
+    }
+
+    #[test]
+    fn the_first_runs_reach_each_row_that_applies() {
+        let needs_findings = |it: &Strategy| matches!(it, Strategy::RareStep | Strategy::StallCrashes);
+        let all: Vec<Strategy> =
+            ROWS.iter().filter_map(|row| row.strategy).filter(|it| !needs_findings(it)).collect();
+        assert!(!counts(&all, 16).contains(&0), "{all:?}: {:?}", counts(&all, 16));
+    }
+
+    #[test]
+    fn the_admitted_rows_divide_all_runs_by_their_weights() {
+        let admitted = [Strategy::Bursts, Strategy::SendStalls, Strategy::Dense];
+        let weight =
+            |strategy| ROWS.iter().find(|row| row.strategy == Some(strategy)).unwrap().command[0] as usize;
+        let expected = admitted.map(|strategy| 3 * weight(strategy));
+        let counts = counts(&admitted, expected.iter().sum::<usize>() as u64);
+        assert!(
+            counts.iter().zip(expected).all(|(count, expected)| count.abs_diff(expected) <= 1),
+            "{counts:?}"
+        );
+    }
+}

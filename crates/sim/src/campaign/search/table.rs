@@ -36,7 +36,15 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         strategy: Some(Strategy::PowerCut),
         applies: |facts| facts.has_short_runs && facts.seen.has_disk_changes,
-        command: [22, 6],
+        command: [8, 3],
+        lengths: &[Brief],
+        ..ROW
+    },
+    // A store without an application. Its first runs also test the library of its clients.
+    Row {
+        strategy: Some(Strategy::PowerCut),
+        applies: |facts| facts.has_short_runs && facts.is_store() && facts.runs >= 16,
+        command: [44, 3],
         lengths: &[Brief],
         ..ROW
     },

@@ -54,7 +54,7 @@ impl Chaos {
     /// - power cuts of all servers, and of a majority of the servers of one kind
     /// - rolling restarts of the servers of one kind
     /// - partitions, pauses and downtimes that last an eighth to three quarters of the [time of chaos](Self::for_secs)
-    /// - disks that hang for as long, while their servers run on
+    /// - disks that hang, and connections that stall, for up to as long, while their servers run on
     ///
     /// To reach a timeout of your system, such as that of a failover, let the chaos last three or four times as long.
     /// Clients should work for that whole time, because most runs have only a few late bursts of faults.
@@ -69,6 +69,7 @@ impl Chaos {
     /// These are the faults of the crash-recovery fault model:
     /// - servers: crashes that lose data that was not synced, shutdowns, pauses
     /// - connections: failed attempts, random closes, stalls, partial reads and writes, partitions
+    /// - writes to connections: after 32 runs, a prefix arrives, and then the connection is reset or stalls for up to 3 s
     /// - all messages: a latency of up to 200 ms, unless the test leaves out `slow-link` or `clog`
     /// - datagrams: loss, duplication, reordering
     /// - names: failed lookups
@@ -78,7 +79,7 @@ impl Chaos {
     /// - disks: stalls, low speed, short reads and writes
     ///
     /// Crashes, pauses and partitions come at random times, and at the program's own events: disk calls, sends, and
-    /// `sometimes` checks that hold. Rare events are hit as often as common ones. In four runs of five, the faults that
+    /// `sometimes` checks that hold. Rare events are hit as often as common ones. In most runs, the faults that
     /// stop or delay a program come in bursts, with quiet times between them. With three servers of one kind, some runs
     /// have a chain of outages instead: one server goes out in the instant in which another returns.
     ///

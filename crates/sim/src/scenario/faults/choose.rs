@@ -31,7 +31,9 @@ impl Chaos {
             Strategy::Plain => !is_swarm,
             Strategy::Dense => is_swarm,
             Strategy::Bursts => is_swarm && parts.has_servers,
-            Strategy::PowerCut => may_crash && self.is_datacenter() && !parts.clusters.is_empty(),
+            Strategy::PowerCut => {
+                may_crash && self.is_datacenter() && parts.has_power_cuts && !parts.clusters.is_empty()
+            }
             Strategy::Chain | Strategy::AimedChain => is_swarm && self.admits_chains(parts),
             Strategy::RestartChain => {
                 may_crash && self.admits_chains(parts) && parts.clusters.iter().any(|it| it.len() > 2)
@@ -173,6 +175,11 @@ impl Chaos {
             events: dense.events.take(),
             outages: self.outages().filter(|_| self.is_datacenter()),
             is_eager: parts.is_short && may_stall_disks,
+            last_cut_chance: if dense.assignment.strategy == Strategy::PowerCut {
+                Chance::ALWAYS
+            } else {
+                Chance::one_in(7, 8)
+            },
             has_disk_hangs: version >= Version::V5 && may_stall_disks,
         }
     }

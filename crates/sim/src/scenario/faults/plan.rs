@@ -38,6 +38,7 @@ pub(crate) struct Parts {
     pub(crate) settings: Vec<usize>,
     pub(crate) has_setup: bool,
     pub(crate) is_supervised: bool,
+    pub(crate) has_power_cuts: bool,
     pub(crate) has_disk_failures: bool,
     /// Whether the duration is only a part of the one that the test has set.
     pub(crate) is_short: bool,

@@ -36,6 +36,8 @@ pub(crate) struct Bursts {
     pub(crate) outages: Option<Outages>,
     /// See [`Progress::is_eager`](crate::kernel::progress::Progress::is_eager).
     pub(crate) is_eager: bool,
+    /// The chance that the last burst is a power cut, if there are outages.
+    pub(crate) last_cut_chance: Chance,
     /// Whether an outage can be that of a disk.
     pub(crate) has_disk_hangs: bool,
 }
@@ -85,7 +87,7 @@ impl Bursts {
     async fn last_burst(&self, driver: &Driver, window: Duration) -> Option<()> {
         let decider = driver.decider(Site::LastPowerCut);
         let Some(outages) = &self.outages else { return self.burst(driver, window, None).await.map(drop) };
-        if !decider.happens(Chance::one_in(7, 8))? {
+        if !decider.happens(self.last_cut_chance)? {
             return self.burst(driver, window, None).await.map(drop);
         }
         let left = self.pace.duration().saturating_sub(driver.now()?);
