@@ -16,6 +16,7 @@ mod settings;
 mod short_runs;
 mod snapshots;
 mod start;
+mod strategies;
 mod templates;
 mod upgrades;
 mod volumes;

@@ -1,5 +1,6 @@
 //! Tests of the public interface.
 
+mod applications;
 mod builder;
 mod check;
 mod contracts;
