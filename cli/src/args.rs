@@ -187,6 +187,9 @@ Keys of x-samestep:
   known            texts of causes that are counted, but fail nothing
   faults           datacenter (default), swarm or none; or a mapping such as
                    {preset: swarm, spare: [db], without: [clock], power_cuts: 1}
+                   without: crash, blackout, restart, pause, partition, network, clock, disk
+                   with: new_address, failed_fsync, full_disk, flipped_bit, lost_disk
+  vary, upgrade    the values of each variable, and the versions of each server
   duration         the time with faults in a full run (30s)
   short_runs       false: all runs are full
   date             the day on which the clocks begin, such as 2031-07-24 (the next midnight of UTC)
