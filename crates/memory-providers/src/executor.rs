@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use samestep_provider_traits::simulator::DueSleeps;
 use samestep_provider_traits::{JoinError, JoinHandle, TaskProvider};
 
 /// Runs tasks and owns them: they are dropped with the executor.
@@ -44,6 +45,8 @@ impl Executor {
                 continue;
             };
             signal.queued.store(false, Ordering::Relaxed);
+            self.core.polled_task.set(signal.task);
+            self.core.poll_count.update(|count| count + 1);
             if signal.task != PROGRAM {
                 self.core.poll_task(signal.task);
             } else if let Poll::Ready(output) = program.as_mut().poll(&mut Context::from_waker(&waker)) {
@@ -79,6 +82,9 @@ pub(crate) struct Core {
     timers: RefCell<BTreeMap<TimerKey, Waker>>,
     tasks: RefCell<BTreeMap<u64, Task>>,
     next_key: Cell<u64>,
+    polled_task: Cell<u64>,
+    poll_count: Cell<u64>,
+    due_sleeps: RefCell<DueSleeps>,
     ready: Arc<Ready>,
 }
 
@@ -88,6 +94,11 @@ pub(crate) type TimerKey = (Duration, u64);
 impl Core {
     pub(crate) fn now(&self) -> Duration {
         self.now.get()
+    }
+
+    /// Counts a due sleep of the polled task. If the sleep must wait, returns its new deadline.
+    pub(crate) fn handle_due_sleep(&self) -> Option<Duration> {
+        self.due_sleeps.borrow_mut().handle_sleep(self.polled_task.get(), self.poll_count.get(), self.now())
     }
 
     /// Wakes `waker` at `deadline`, unless the timer is removed before.

@@ -58,7 +58,10 @@ struct Timer {
 }
 
 impl Timer {
-    async fn reach(mut self, deadline: Duration) {
+    async fn reach(mut self, mut deadline: Duration) {
+        if deadline <= self.core.now() {
+            deadline = self.core.handle_due_sleep().unwrap_or(deadline);
+        }
         poll_fn(
             |cx| if self.core.now() >= deadline { Poll::Ready(()) } else { self.wait(deadline, cx.waker()) },
         )

@@ -3,12 +3,15 @@
 //! A simulator [installs](install) its handle for the whole process, so a wrapper around its providers cannot drop the
 //! handle. [`Simulator`] has no provided methods, so a simulator cannot omit a part of the protocol.
 
+mod due_sleeps;
+
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::OnceLock;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+pub use self::due_sleeps::DueSleeps;
 use crate::Host;
 pub use crate::storage::inodes::{Contents, Inodes, Layout, Owner, User};
 

@@ -9,6 +9,15 @@ use std::task::Poll;
 use std::time::{Duration, SystemTime};
 
 /// Clocks and timers of one node.
+///
+/// # Due sleeps
+///
+/// A sleep is *due* if its duration is zero, or if its deadline has passed at its first poll. It usually returns
+/// immediately. But a loop of due sleeps, or of expired timeouts, must let other tasks run and time pass. So a provider
+/// suspends such a loop at intervals, and sleeps with later deadlines may end meanwhile.
+///
+/// On the simulated clocks of Samestep, a task gets 128 due sleeps in one poll, and 1,024 such polls at one instant.
+/// The next due sleep takes 1 µs. While the loop continues, that pause doubles up to 1 ms.
 pub trait TimeProvider: Clone + 'static {
     /// Time since the provider started. Never goes back. The resolution is that of the platform's clock.
     fn now(&self) -> Duration;
@@ -16,13 +25,13 @@ pub trait TimeProvider: Clone + 'static {
     /// The time of the wall clock. It may be wrong, drift, and jump in either direction, so never measure with it.
     fn wall_clock(&self) -> SystemTime;
 
-    /// Waits until `duration` has passed since the first poll, never less. A duration of zero returns immediately.
+    /// Waits until `duration` has passed since the first poll, never less. A sleep of zero is [due](Self#due-sleeps).
     ///
     /// Dropping the future cancels the timer.
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + use<Self>;
 
     /// Waits until [`now`](Self::now) is at least `deadline`. Both count from the provider's start. If the deadline has
-    /// passed, returns immediately.
+    /// passed, the sleep is [due](Self#due-sleeps).
     ///
     /// Sleeps on one node end in the order of their deadlines. Equal deadlines may end in any order.
     fn sleep_until(&self, deadline: Duration) -> impl Future<Output = ()> + use<Self>;

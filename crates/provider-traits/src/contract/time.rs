@@ -1,8 +1,9 @@
 //! Tests for every [`TimeProvider`].
 
 use std::cell::{Cell, RefCell};
-use std::future::{pending, ready};
+use std::future::{pending, poll_fn, ready};
 use std::io;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -22,6 +23,9 @@ pub fn cases<H: Harness>() -> Vec<Case<H>> {
         case!(a_future_that_is_ready_beats_a_limit_of_zero),
         case!(a_limit_that_passes_drops_the_future),
         case!(a_dropped_sleep_wakes_nobody),
+        case!(a_loop_of_due_sleeps_lets_other_tasks_run),
+        case!(a_loop_of_due_sleeps_lets_time_pass),
+        case!(a_loop_of_due_sleeps_does_not_starve_a_timer_of_its_task),
     ]
 }
 
@@ -140,3 +144,59 @@ async fn a_dropped_sleep_wakes_nobody<P: Providers>(world: P) {
     idle.abort();
     bounded(&world, "the aborted task", &mut idle).await.unwrap_err();
 }
+
+async fn a_loop_of_due_sleeps_lets_other_tasks_run<P: Providers>(world: P) {
+    for wait in DUE_WAITS {
+        let other = world.task().spawn("other", async {});
+        wait.repeat_until(&world, || other.is_finished()).await;
+    }
+}
+
+async fn a_loop_of_due_sleeps_lets_time_pass<P: Providers>(world: P) {
+    for wait in DUE_WAITS {
+        let sleeper = world.task().spawn("sleeper", world.time().sleep(Duration::from_millis(2)));
+        wait.repeat_until(&world, || sleeper.is_finished()).await;
+    }
+}
+
+async fn a_loop_of_due_sleeps_does_not_starve_a_timer_of_its_task<P: Providers>(world: P) {
+    for limit in [Duration::ZERO, Duration::from_nanos(1), Duration::from_millis(2)] {
+        let mut endless = pin!(DueWait::ZeroSleep.repeat_until(&world, || false));
+        world.time().timeout(limit, endless.as_mut()).await.unwrap_err();
+        let mut sleep = pin!(world.time().sleep(limit));
+        poll_fn(|cx| {
+            assert!(endless.as_mut().poll(cx).is_pending());
+            sleep.as_mut().poll(cx)
+        })
+        .await;
+    }
+}
+
+/// A way to wait for a time that has come.
+#[derive(Clone, Copy, Debug)]
+enum DueWait {
+    ZeroSleep,
+    PastDeadline,
+    ZeroTimeout,
+}
+
+impl DueWait {
+    async fn repeat_until<P: Providers>(self, world: &P, is_done: impl Fn() -> bool) {
+        let time = world.time();
+        for _ in 0..DUE_WAITS_MAX {
+            if is_done() {
+                return;
+            }
+            match self {
+                Self::ZeroSleep => time.sleep(Duration::ZERO).await,
+                Self::PastDeadline => time.sleep_until(Duration::ZERO).await,
+                Self::ZeroTimeout => assert!(time.timeout(Duration::ZERO, pending::<()>()).await.is_err()),
+            }
+        }
+        panic!("{DUE_WAITS_MAX} waits of the kind {self:?} starved another task or a timer");
+    }
+}
+
+const DUE_WAITS: [DueWait; 3] = [DueWait::ZeroSleep, DueWait::PastDeadline, DueWait::ZeroTimeout];
+/// Ends a loop that no timeout can end. Even at 1 ns per wait, it outlasts the timers of the cases many times.
+const DUE_WAITS_MAX: u32 = 50_000_000;

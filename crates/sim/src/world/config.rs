@@ -1,5 +1,7 @@
 //! The configuration of a world.
 
+use samestep_provider_traits::simulator::DueSleeps;
+
 use crate::disk::{Disks, StorageConfiguration};
 use crate::failure::diagnostics::Diagnostics;
 use crate::kernel::Kernel;
@@ -156,6 +158,7 @@ impl WorldConfig {
             has_promoted: false,
             polls: 0,
             polls_before_instant: 0,
+            due_sleeps: DueSleeps::default(),
             schedule,
             polled: keeps_all.then(Vec::new),
             random,

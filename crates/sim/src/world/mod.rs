@@ -28,6 +28,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use samestep_provider_traits::simulator::DueSleeps;
 use samestep_provider_traits::{JoinError, JoinHandle};
 
 use crate::disk::{Disks, FaultBudget, StorageConfiguration};
@@ -128,6 +129,7 @@ pub(crate) struct WorldState {
     has_promoted: bool,
     pub(crate) polls: u64,
     polls_before_instant: u64,
+    due_sleeps: DueSleeps,
     schedule: Schedule,
     polled: Option<Vec<TaskId>>,
     /// The random numbers of the test itself.

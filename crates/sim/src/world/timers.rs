@@ -59,10 +59,13 @@ impl SleepFuture {
                 core.kernel.wait(Wait::Timer { until: deadline });
                 return (Poll::Pending, None, Some(waker));
             }
-            if deadline <= core.kernel.now {
+            let deadline = if deadline > core.kernel.now {
+                core.buggified(deadline, boot_id.node)
+            } else if let Some(pause_end) = core.handle_due_sleep() {
+                pause_end
+            } else {
                 return (Poll::Ready(()), None, Some(waker));
-            }
-            let deadline = core.buggified(deadline, boot_id.node);
+            };
             let task = core.kernel.task;
             let due = Due::Timer(TimerDue { waker, node: boot_id.node, task });
             core.kernel.wait(Wait::Timer { until: deadline });
@@ -176,6 +179,14 @@ impl TimeChaos {
 }
 
 impl WorldState {
+    /// Counts a due sleep of the polled task. If the sleep must wait, returns its new deadline.
+    #[cold]
+    fn handle_due_sleep(&mut self) -> Option<SimTime> {
+        let task = self.kernel.task?;
+        let pause_end = self.due_sleeps.handle_sleep(task.0, self.polls, self.kernel.now.since_start())?;
+        Some(SimTime::ZERO.after(pause_end))
+    }
+
     /// Returns the deadline, or a later one if the sleep is delayed.
     #[inline]
     fn buggified(&mut self, deadline: SimTime, node: Option<NodeId>) -> SimTime {

@@ -132,10 +132,10 @@ impl Future for Sleep {
                     Until::Deadline(deadline) => deadline,
                 };
                 if deadline <= now {
-                    // A periodic task that has fallen behind never waits.
-                    std::task::ready!(budget::poll_spend(cx));
+                    // A periodic task that is late never waits, so it must yield. The sleep yields at
+                    // most once, because another future of the task can spend the whole budget in each poll.
                     self.state = State::Over;
-                    return Poll::Ready(());
+                    return budget::poll_spend(cx);
                 }
                 let deadline_ns = u64::try_from(deadline.as_nanos()).unwrap_or(u64::MAX);
                 let key = self.core.timers.borrow_mut().set(deadline_ns, Some(cx.waker().clone()));
