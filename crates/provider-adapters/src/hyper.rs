@@ -58,6 +58,9 @@ impl<S> Write for PollStream<S> {
 impl<S: 'static> PollStream<S> {
     /// Makes the stream `Send`, which hyper's `with_upgrades` requires. Keep the upgraded connection on this thread:
     /// the stream panics if another one uses or drops it.
+    ///
+    /// The upgraded connection still queues short writes, so flush it before you drop it. If a queued write finds the
+    /// socket full at the drop, the connection is reset. The reset also discards earlier bytes that are not sent yet.
     pub fn into_send(self) -> impl Read + Write + Send + Unpin + 'static {
         OnThread(SendWrapper::new(self))
     }

@@ -236,6 +236,13 @@ fn address_of(address: rustix::net::SocketAddrAny) -> io::Result<SocketAddr> {
         .map_err(|_| io::Error::new(ErrorKind::Unsupported, "the socket address is neither IPv4 nor IPv6"))
 }
 
+/// Resets the connection, even if the ring or a child process still has the socket. If a sandbox refuses that, the
+/// close resets it.
+fn reset_now(fd: &OwnedFd) {
+    let _ = rustix::net::connect_unspec(fd);
+    reset_on_close(fd);
+}
+
 /// Makes the close of the socket reset the connection and discard unsent data.
 fn reset_on_close(fd: &OwnedFd) {
     // If the connection is already gone, there is nothing to reset.

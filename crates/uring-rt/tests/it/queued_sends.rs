@@ -3,6 +3,8 @@
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net;
+use std::pin::pin;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use samestep_provider_traits::{Providers, TaskProvider, TcpStream, TimeProvider};
@@ -159,4 +161,31 @@ fn a_reset_follows_the_reply() {
         peer.read_exact(&mut [0; 5]).unwrap();
         assert_eq!(peer.read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset);
     });
+}
+
+#[test]
+fn a_lost_reply_resets_the_connection_and_fails_each_later_call() {
+    for call in ["write", "long write", "write_all", "flush", "shutdown", "detach", "close"] {
+        on(DriverChoice::Ring, async |world, _| {
+            let (stream, mut peer) = batch(world, 8, true).await.remove(0);
+            fill(&stream);
+            assert!(queue(&stream, &[7; 2048]));
+            assert!(pin!(stream.clone().close()).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+            let fails = async || match call {
+                "write" => stream.write("!").await.0.is_err(),
+                "long write" => stream.write(vec![1; 1 << 20]).await.0.is_err(),
+                "write_all" => stream.write_all("!").await.0.is_err(),
+                "flush" => flush(&stream).await.is_err(),
+                "shutdown" => stream.shutdown().await.is_err(),
+                "detach" => stream.detach().await.is_none(),
+                _ => stream.clone().close().await.is_err(),
+            };
+            // The first call begins before the loss, and the second one after it.
+            for _ in 0..2 {
+                assert_eq!(world.time().timeout(HANG_TIMEOUT, fails()).await, Ok(true), "{call}");
+            }
+            let end = peer.read_to_end(&mut Vec::new()).unwrap_err();
+            assert_eq!(end.kind(), ErrorKind::ConnectionReset, "{call}");
+        });
+    }
 }

@@ -17,7 +17,7 @@ impl State {
         };
         cancel();
         cancelled(&self.core, self.until_quiet(), cancel).await;
-        if self.receiving.has_failed() {
+        if self.receiving.has_failed() || self.check_no_gap().is_err() {
             return None;
         }
         let fd = self.fd.take()?;

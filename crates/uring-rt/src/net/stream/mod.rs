@@ -23,7 +23,7 @@ use samestep_provider_traits::{BufResult, IoBuf, IoBufMut, TcpStream};
 use self::futures::{Read, WriteAll};
 use self::receive::Receiving;
 use self::send::Sending;
-use super::{cancelled, closed, local_addr, peer_addr, reset_on_close, shut_down, socket};
+use super::{cancelled, closed, local_addr, peer_addr, reset_now, shut_down, socket};
 use crate::base::slots::Key;
 use crate::operations::OpFuture;
 use crate::shard::ShardCore;
@@ -221,6 +221,7 @@ impl TcpStream for UringStream {
         async move {
             let state = stream.state();
             state.until_sends(|| !state.has_bytes_in_flight()).await;
+            state.check_no_gap()?;
             state.is_shut.set(true);
             shut_socket(&*stream.fd()?, Shutdown::Write)
         }
@@ -244,10 +245,7 @@ impl TcpStream for UringStream {
         state.cancel_queued_send();
         state.core.reap_cancelled(|| !state.is_queued_send_in_flight());
         if let Ok(fd) = self.fd() {
-            // This sends the reset now, even if the ring or a child process still has the socket. A sandbox may refuse
-            // it.
-            let _ = rustix::net::connect_unspec(&*fd);
-            reset_on_close(&fd);
+            reset_now(&fd);
         }
         state.refuse_reads();
         let cancel = || {

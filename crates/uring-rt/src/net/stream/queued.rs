@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use super::{State, TAG_QUEUED_SEND};
-use crate::net::{cancelled, closed, reset_on_close};
+use crate::net::{cancelled, closed, reset_now};
 use crate::sys::{Completion, Submission};
 
 /// The state of the last queued reply.
@@ -68,12 +68,25 @@ impl State {
             }
             Err(_) => QueuedSend::Failed(-completion.result),
         };
-        // The peer must not take a part of the reply for the whole.
-        if let Some(fd) = self.fd.borrow().as_ref().filter(|_| end != QueuedSend::Done) {
-            reset_on_close(fd);
-        }
         sending.queued.set(end);
+        // The peer must not take a part of the reply for the whole, or get later bytes without it.
+        if let Some(fd) = self.fd.borrow().as_ref().filter(|_| self.check_no_gap().is_err()) {
+            reset_now(fd);
+        }
         sending.waiters.notify();
+    }
+
+    /// Fails if a reply was lost while the socket could still send. Neither a byte nor a clean end may follow then,
+    /// even if a sandbox has refused the reset.
+    #[inline]
+    pub(super) fn check_no_gap(&self) -> io::Result<()> {
+        match self.queued_send() {
+            // After these errors the socket refuses all sends itself, and may still have bytes to read.
+            QueuedSend::Failed(number) if ![libc::EPIPE, libc::ECONNRESET].contains(&number) => {
+                Err(io::Error::from_raw_os_error(number))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The ring still tries the send once, because a cancellation follows its operation.
@@ -87,7 +100,7 @@ impl State {
     /// Passes a reply in flight to the socket before a close. Fails if the socket has no room for it.
     pub(super) async fn settle_queued_send(&self) -> io::Result<()> {
         if !self.is_queued_send_in_flight() {
-            return Ok(());
+            return self.check_no_gap();
         }
         self.cancel_queued_send();
         let ended = self.until_sends(|| !self.is_queued_send_in_flight());

@@ -71,6 +71,9 @@ impl State {
         if !is_short || self.is_send_in_flight() || !self.core.may_call_directly() {
             return None;
         }
+        if let Err(error) = self.check_no_gap() {
+            return Some(Err(error));
+        }
         let sent = send_at_once(self.fd.borrow().as_ref()?, &[IoSlice::new(bytes)])?;
         self.core.count_direct_call(bytes.len());
         Some(sent)
@@ -102,6 +105,9 @@ impl State {
         prepare: fn(&OwnedFd, B) -> Submission,
     ) -> BufResult<usize, B> {
         self.until_sends(|| !self.is_send_in_flight() || self.fd.borrow().is_none()).await;
+        if let Err(error) = self.check_no_gap() {
+            return (Err(error), buf);
+        }
         if buf.bytes_init() == 0 {
             return (Ok(0), buf);
         }
