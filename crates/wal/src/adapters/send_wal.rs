@@ -26,7 +26,7 @@ use crate::recovery::report::RecoveryReport;
 /// appends share syncs. If a future is dropped, its change happens wholly or not at all.
 ///
 /// Clones are handles to the same log. Each reports [the loss of a ticket's record](crate::guide::durability#tickets)
-/// once. Dropping the last one waits for the calls in progress.
+/// once. Dropping the last one waits for the calls in progress, and then for the drop of the [`Wal`].
 ///
 /// ```
 /// use samestep_wal::{Index, LogId, Options, SendWal};

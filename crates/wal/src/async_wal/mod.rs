@@ -65,6 +65,9 @@ pub use reads::AsyncFollower;
 ///
 /// If a call's future is dropped before it completes, the outcome of its disk operation is unknown. The next call that
 /// needs the disk then returns an error. To continue, open the log again.
+///
+/// A drop cannot wait for the disk, so **dropping this log discards its buffer**, as a kill does. Under `Interval` and
+/// `NoSync`, the buffer has acknowledged records. To keep them, call [`Self::close`] or [`Self::sync`] first.
 pub struct AsyncWal<S: StorageProvider> {
     log: Log,
     disk: ProviderDisk<S>,

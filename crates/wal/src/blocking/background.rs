@@ -134,8 +134,31 @@ impl<D: Disk + Send + 'static> WalInner<D> {
 
 impl<D: Disk> Drop for WalInner<D> {
     fn drop(&mut self) {
+        let is_in_background = self
+            .thread
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .as_ref()
+            .is_some_and(Thread::is_current);
         self.stop_background();
+        if is_in_background {
+            // A waker has dropped the last handle. This thread may be the leader, and would wait for itself.
+            self.shared.lock().background.must_write_buffer = true;
+        } else {
+            write_buffer(&self.shared);
+        }
     }
+}
+
+/// Writes the buffer of a dropped log. Under `Interval`, also makes the sync that the interval would have made.
+fn write_buffer<D: Disk>(shared: &Shared<D>) {
+    let state = shared.lock();
+    if state.check_usable().is_err() || !state.has_unsynced() {
+        return;
+    }
+    drop(state);
+    let _only_close_reports_errors =
+        if matches!(shared.policy, CommitPolicy::Interval(_)) { shared.sync() } else { shared.flush() };
 }
 
 fn run<D: Disk>(shared: &Shared<D>) {
@@ -160,5 +183,9 @@ fn run<D: Disk>(shared: &Shared<D>) {
             shared.wait_for_others(state)
         };
     }
+    let must_write_buffer = state.background.must_write_buffer;
     shared.pass(state);
+    if must_write_buffer {
+        write_buffer(shared);
+    }
 }

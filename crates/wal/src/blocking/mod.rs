@@ -53,8 +53,9 @@ pub(crate) use reads::verify_whole;
 ///
 /// [A full disk](crate::guide::durability#a-full-disk) never removes an acknowledged change from a usable log.
 ///
-/// Dropping the last handle does not close the log. As in a crash, records that are not durable may be lost, and the
-/// next open recovers the log. To make everything durable and see whether that worked, call [`Self::close`].
+/// Dropping the last handle writes the buffer, and syncs it under [`CommitPolicy::Interval`]. The drop ignores errors
+/// and does not close the log, so the next open [recovers it](crate::guide::durability#close-or-drop).
+/// To make everything durable and see whether that worked, call [`Self::close`].
 pub struct Wal<D: Disk = StdDisk> {
     inner: Arc<WalInner<D>>,
     losses: LossCursor,

@@ -8,6 +8,7 @@ mod boundaries;
 mod corruption;
 mod crash;
 mod create;
+mod drops;
 mod faults;
 mod follow;
 mod full_disk;

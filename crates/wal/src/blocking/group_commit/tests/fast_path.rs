@@ -81,6 +81,8 @@ fn each_rare_condition_alone_ends_the_fast_path() {
         assert_eq!(state.append_fast(&NewRecord::new(b"too late")), None, "at once: {condition}");
         state.renew_fast_path();
         assert_eq!(state.append_fast(&NewRecord::new(b"too late")), None, "{condition}");
+        // The state is forged, so the drop must not wait for a thread or an operation.
+        state.is_closed = true;
     }
 }
 
