@@ -61,6 +61,9 @@
 //! Every transcript must equal the first one byte for byte, and have the digest in `determinism.lock`. A lane fails if
 //! it writes nothing, or if only some of its runs are skipped.
 //!
+//! A lane that only the lock file has counts as skipped, unless you pass `--partial`. A whole check or a merge fails if
+//! it has no lane except canaries.
+//!
 //! Lanes that expect [`Expectation::Differ`] are canaries: if their runs agree, the check itself is broken and fails.
 //! One canary is built in. It runs in every check, even if you choose lanes. Only `--variation`, which repeats single
 //! iterations of a mismatch, runs without it.

@@ -60,11 +60,6 @@ impl<'a> Suite<'a> {
         Ok(lanes)
     }
 
-    /// All lanes, sorted by name.
-    pub(crate) fn lanes(&self) -> &[&'a dyn Lane] {
-        &self.lanes
-    }
-
     /// The lane called `name`.
     pub(crate) fn find(&self, name: &str) -> Result<&'a dyn Lane, SuiteError> {
         let found = self.lanes.iter().find(|lane| lane.name() == name).copied();
@@ -74,16 +69,12 @@ impl<'a> Suite<'a> {
     /// The lanes that match any of `filters`, sorted by name; all lanes if there is no filter. A filter is a whole
     /// name, or a prefix that ends in `/`.
     pub(crate) fn select(&self, filters: &[String]) -> Result<Vec<&'a dyn Lane>, SuiteError> {
-        let is_named = |filter: &str, lane: &dyn Lane| {
-            lane.name() == filter || filter.ends_with('/') && lane.name().starts_with(filter)
-        };
         if let Some(filter) =
-            filters.iter().find(|filter| !self.lanes.iter().any(|lane| is_named(filter, *lane)))
+            filters.iter().find(|filter| !self.lanes.iter().any(|lane| is_named(filter, lane.name())))
         {
             return Err(self.unknown(filter));
         }
-        let is_selected = |lane: &&dyn Lane| filters.iter().any(|filter| is_named(filter, *lane));
-        Ok(self.lanes.iter().filter(|lane| filters.is_empty() || is_selected(lane)).copied().collect())
+        Ok(self.lanes.iter().filter(|lane| is_selected(filters, lane.name())).copied().collect())
     }
 
     fn unknown(&self, name: &str) -> SuiteError {
@@ -99,6 +90,15 @@ impl<'a> Suite<'a> {
         };
         SuiteError::Unknown { name: name.to_owned(), hint }
     }
+}
+
+/// Whether `name` matches any of `filters`, or there is no filter.
+pub(crate) fn is_selected(filters: &[String], name: &str) -> bool {
+    filters.is_empty() || filters.iter().any(|filter| is_named(filter, name))
+}
+
+fn is_named(filter: &str, name: &str) -> bool {
+    name == filter || filter.ends_with('/') && name.starts_with(filter)
 }
 
 /// Inserts the built-in canary before `lanes`, unless they have a canary already.

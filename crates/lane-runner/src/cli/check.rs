@@ -18,6 +18,7 @@ use samestep_replay_traits::{Lane, Seed};
 use crate::build::project::shell_word;
 use crate::cli::args::{MergeArgs, RunArgs, ShowArgs};
 use crate::cli::keep::{keep, keep_dir, read_failed, write_failed};
+use crate::cli::missing;
 use crate::cli::modes::command;
 use crate::cli::progress::Progress;
 use crate::cli::series::Results;
@@ -41,7 +42,7 @@ use crate::verdict::{Divergence, Finding, Locked, Outcome, Skips, Tally, Verdict
 pub(crate) enum CheckOutcome {
     /// All lanes passed, and a canary was caught.
     Passed,
-    /// A lane failed, or no canary was caught.
+    /// A lane failed, there was none, or no canary was caught.
     Failed,
 }
 
@@ -77,12 +78,14 @@ pub(crate) fn check(suite: &Suite<'_>, args: &RunArgs) -> Result<CheckOutcome, B
         None => spawner,
     };
     if args.show.is_none() {
-        print_notes(&lock_file, suite, args);
+        print_notes(&lock_file, args);
     }
+    let missing_lanes = missing::find(lock_file.lock(), suite, args, required_skips()?);
     let setup = Setup {
         spawner,
         lock_file,
         missing_entry: Locked::Absent,
+        missing_lanes,
         keep: Some(keep),
         command: command_with(args),
         subject: None,
@@ -97,6 +100,8 @@ pub(crate) struct Setup<'a> {
     pub(crate) lock_file: LockFile,
     /// The state of a lane that has no entry in the lock file.
     pub(crate) missing_entry: Locked,
+    /// The lanes that only the lock file has.
+    pub(crate) missing_lanes: Vec<LaneRecord>,
     /// The directory for the transcripts of failed lanes, if they are kept.
     pub(crate) keep: Option<PathBuf>,
     /// The start and the end of the commands that reports print.
@@ -126,17 +131,10 @@ pub(crate) fn compare(
     setup: Setup<'_>,
 ) -> Result<CheckOutcome, Box<dyn Error>> {
     let started = Instant::now();
-    let Setup { spawner, lock_file, missing_entry, keep, command, subject, inspector } = setup;
+    let Setup { spawner, lock_file, missing_entry, mut missing_lanes, keep, command, subject, inspector } =
+        setup;
     if let Some(iteration) = args.show {
-        let [lane] = lanes[..] else {
-            return Err("--show prints one lane: name only one with --lane".into());
-        };
-        return show_run(
-            &spawner,
-            lane.name(),
-            seed_of(args.seed, &lock_file, lane.name()),
-            &shown_variation(iteration, args),
-        );
+        return show_iteration(&lanes, iteration, args, &spawner, &lock_file);
     }
     let chosen_count = lanes.len();
     if args.variations.is_empty() {
@@ -188,7 +186,13 @@ pub(crate) fn compare(
     let driven = drive(&plan, &spawner, &mut judge);
     judge.progress.finish();
 
-    let Judge { lanes, setting, keep, .. } = judge;
+    let Judge { mut lanes, setting, keep, .. } = judge;
+    missing_lanes.retain(|lane| !results.has(&lane.name));
+    for lane in missing_lanes {
+        let report = report_on(&lane, skips, None);
+        print(&report.render(&setting));
+        lanes.push((lane, report));
+    }
     let earlier = results.lanes.drain(..).map(|lane| {
         let report = report_on(&lane, skips, keep.as_deref());
         (lane, report)
@@ -217,7 +221,10 @@ pub(crate) fn compare(
         parts: vec![Part { wall_ns, coverage, ..part }],
         lanes,
     };
-    let judged = Judged::new(&record, setting, reports);
+    let mut judged = Judged::new(&record, setting, reports);
+    if args.lanes.is_empty() && !args.failed {
+        judged.require_lane();
+    }
     let shown = conclude(&judged, &args.reports)?;
     if args.bless {
         bless(&lock_file, &judged.lanes, shown)?;
@@ -253,7 +260,10 @@ pub(crate) fn command_with_timeout(timeout: Duration) -> String {
 /// Merges the reports of all shards, with the verdicts of a whole check.
 pub(crate) fn merge(args: &MergeArgs) -> Result<CheckOutcome, Box<dyn Error>> {
     let parts = args.files.iter().map(|path| merge::read(path)).collect::<Result<Vec<_>, _>>()?;
-    let record = merge::merge(parts)?;
+    let mut record = merge::merge(parts)?;
+    for skips in record.lanes.iter_mut().filter_map(|lane| lane.missing.as_mut()) {
+        *skips = missing::policy(required_skips()?).max(*skips);
+    }
     let setting = Setting::new(&record.parts);
     let here = std::env::current_dir()?;
     // `samestep-check` writes into a project only on request.
@@ -265,7 +275,9 @@ pub(crate) fn merge(args: &MergeArgs) -> Result<CheckOutcome, Box<dyn Error>> {
         report
     };
     let lanes = record.lanes.iter().map(report).collect();
-    conclude(&Judged::new(&record, setting, lanes), &args.reports)
+    let mut judged = Judged::new(&record, setting, lanes);
+    judged.require_lane();
+    conclude(&judged, &args.reports)
 }
 
 /// Prints the summary and writes the requested reports.
@@ -292,6 +304,25 @@ pub(crate) fn show(suite: &Suite<'_>, args: &ShowArgs) -> Result<CheckOutcome, B
     let seed = seed_of(args.seed, &lock_file, lane.name());
     let spawner = Spawner::new(args.timeout, Print::Shown)?;
     show_run(&spawner, lane.name(), seed, &Variation::draw(args.variation, &capabilities()))
+}
+
+/// Prints the run that `--show` names.
+fn show_iteration(
+    lanes: &[&dyn Lane],
+    iteration: u32,
+    args: &RunArgs,
+    spawner: &Spawner,
+    lock_file: &LockFile,
+) -> Result<CheckOutcome, Box<dyn Error>> {
+    let [lane] = lanes[..] else {
+        return Err("--show prints one lane: name only one with --lane".into());
+    };
+    show_run(
+        spawner,
+        lane.name(),
+        seed_of(args.seed, lock_file, lane.name()),
+        &shown_variation(iteration, args),
+    )
 }
 
 /// The variation of `--show`.
@@ -390,7 +421,7 @@ impl Observer for Judge<'_> {
         let (lane, seed) = self.plan.lanes[lane];
         let name = lane.name().to_owned();
         let locked = self.locked(&name);
-        let lane = LaneRecord { name, about: lane.about().to_owned(), seed, locked, tally };
+        let lane = LaneRecord { name, about: lane.about().to_owned(), seed, locked, missing: None, tally };
         let report = report_on(&lane, self.skips, self.keep.as_deref());
         self.progress.print(&report.render(&self.setting));
         self.lanes.push((lane, report));
@@ -439,7 +470,7 @@ fn bless(lock_file: &LockFile, reports: &[LaneReport], shown: CheckOutcome) -> R
 }
 
 /// Prints notes that the user should see before the results.
-fn print_notes(lock_file: &LockFile, suite: &Suite<'_>, args: &RunArgs) {
+fn print_notes(lock_file: &LockFile, args: &RunArgs) {
     let read = |path: &str| fs::read_to_string(path).ok();
     let layout = layout_note(
         read("/proc/sys/kernel/randomize_va_space").as_deref(),
@@ -450,19 +481,8 @@ fn print_notes(lock_file: &LockFile, suite: &Suite<'_>, args: &RunArgs) {
         eprintln!("{note}");
     }
     let path = lock_file.path().display();
-    match lock_file.lock() {
-        None if is_first && !args.bless => {
-            eprintln!("note: there is no lock file {path}: run with `--bless` to write it");
-        }
-        Some(lock) if !args.series.partial => {
-            let is_lane = |name: &str| suite.lanes().iter().any(|lane| lane.name() == name);
-            for name in lock.names().filter(|name| !is_lane(name)) {
-                eprintln!(
-                    "note: {path} has a line for {name}, which is not a lane of this program: remove it if it is stale"
-                );
-            }
-        }
-        _ => {}
+    if lock_file.lock().is_none() && is_first && !args.bless {
+        eprintln!("note: there is no lock file {path}: run with `--bless` to write it");
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod args;
 pub(crate) mod check;
 pub(crate) mod command;
 mod keep;
+mod missing;
 pub(crate) mod modes;
 pub(crate) mod progress;
 mod series;

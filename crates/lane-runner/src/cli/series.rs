@@ -1,7 +1,7 @@
 //! One check by several lane binaries, which run one after the other with the same options.
 //!
 //! Each binary prints the verdicts of its own lanes, and passes all results so far to the next in a file. The last one
-//! prints the summary, writes the reports and the lock file, and decides the exit code. The options and the file are
+//! prints the summary, writes the reports and the lock file, and decides the exit code. The file and its options are
 //! private to the xtask of Samestep, whose binaries are built from one commit.
 
 use std::fs;
@@ -16,8 +16,8 @@ use crate::record::LaneRecord;
 /// The position of this binary among those of a check.
 #[derive(Debug, Default, Args)]
 pub(crate) struct SeriesArgs {
-    /// This binary has only some of the lanes in the lock file
-    #[arg(long, hide = true)]
+    /// This binary has only some of the lanes in the lock file: do not count the others as skipped
+    #[arg(long)]
     pub(crate) partial: bool,
     /// Include the results of earlier binaries from this file, and do not run their lanes again
     #[arg(long = "results-from", hide = true)]

@@ -171,8 +171,14 @@ impl Soak<'_> {
             }
         }
         let about = lane.about().to_owned();
-        let record =
-            LaneRecord { name: lane.name().to_owned(), about, seed, locked: Locked::Blessing, tally };
+        let record = LaneRecord {
+            name: lane.name().to_owned(),
+            about,
+            seed,
+            locked: Locked::Blessing,
+            missing: None,
+            tally,
+        };
         let verdict = record.judge(self.skips);
         let mut shared = self.lock();
         let shared = &mut *shared;

@@ -25,8 +25,8 @@ pub(crate) fn read(path: &Path) -> Result<Record, MergeError> {
         }
         _ if record.shard.is_none() => Err(MergeError::Whole { path: path.to_owned() }),
         Some(lane) => Err(MergeError::Unsound { path: path.to_owned(), lane: lane.name.clone() }),
-        // The names become paths of kept files.
-        None => match record.lanes.iter().find(|lane| !is_lane_name(&lane.name)) {
+        // The names become paths of kept files. A missing lane has no files, and any name that a lock file allows.
+        None => match record.lanes.iter().find(|lane| lane.missing.is_none() && !is_lane_name(&lane.name)) {
             Some(lane) => Err(MergeError::BadName { path: path.to_owned(), lane: lane.name.clone() }),
             None => Ok(record),
         },
@@ -82,7 +82,7 @@ fn absorb(merged: &mut Record, record: Record) -> Result<(), MergeError> {
 
 /// The values that must be equal in all shards.
 fn header(lane: &LaneRecord) -> impl PartialEq + '_ {
-    (&lane.name, lane.seed, lane.locked, lane.tally.expectation())
+    (&lane.name, lane.seed, lane.locked, lane.missing, lane.tally.expectation())
 }
 
 /// The reports cannot be merged.

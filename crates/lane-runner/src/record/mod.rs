@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::plan::capabilities::Capabilities;
 use crate::plan::shard::Shard;
 use crate::plan::variation::Variation;
-use crate::verdict::{Locked, Skips, Tally, Verdict};
+use crate::verdict::{Finding, Locked, MISSING, Skips, Tally, Verdict};
 
 /// The results of a check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,6 +95,9 @@ pub(crate) struct LaneRecord {
     #[serde(with = "crate::as_text")]
     pub(crate) seed: Seed,
     pub(crate) locked: Locked,
+    /// If only the lock file has this lane: whether that is allowed. Such a lane has no runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) missing: Option<Skips>,
     #[serde(flatten)]
     pub(crate) tally: Tally,
 }
@@ -161,7 +164,11 @@ const NOT_VARIED_IN_LANES: &str = "the date, the host name and the user id, unle
 impl LaneRecord {
     /// Judges the lane.
     pub(crate) fn judge(&self, skips: Skips) -> Verdict {
-        self.tally.judge(self.seed, self.locked, skips)
+        match self.missing {
+            None => self.tally.judge(self.seed, self.locked, skips),
+            Some(Skips::Allowed) => Verdict::Skipped { reason: MISSING.to_owned() },
+            Some(Skips::Refused) => Verdict::Failed(Finding::Missing),
+        }
     }
 }
 

@@ -47,6 +47,8 @@ fn title(judged: &Judged<'_>) -> String {
         format!("OK: {} lanes passed", summary.passed)
     } else if summary.failed > 0 {
         format!("Not OK: {} of {} lanes failed", summary.failed, judged.lanes.len())
+    } else if summary.has_no_lane {
+        "Not OK: the check has no lane".to_owned()
     } else {
         "Nothing shown: no canary was caught".to_owned()
     }
@@ -92,7 +94,7 @@ fn write_failures(judged: &Judged<'_>, page: &mut String) {
 fn write_failure(lane: &LaneReport, setting: &Setting, page: &mut String) {
     let Verdict::Failed(finding) = &lane.verdict else { return };
     let name = Escaped(&lane.name);
-    let id = lane.name.replace('/', "-");
+    let id = name.to_string().replace('/', "-");
     write!(
         page,
         "<article class=\"failure\" id=\"lane-{id}\" aria-labelledby=\"name-{id}\">\n\

@@ -1,12 +1,23 @@
 //! A check as JUnit XML, with a suite per crate and a test case per lane.
 
+use std::time::Duration;
+
 use crate::report::junit::{self, Case, Outcome};
-use crate::report::{Judged, LaneReport, headline};
+use crate::report::{Judged, LaneReport, NO_LANE, headline};
 use crate::verdict::Verdict;
 
 /// The file.
 pub(crate) fn render(judged: &Judged<'_>) -> String {
-    let cases: Vec<Case> = judged.lanes.iter().map(|lane| case(lane, judged)).collect();
+    let mut cases: Vec<Case> = judged.lanes.iter().map(|lane| case(lane, judged)).collect();
+    if judged.summary.has_no_lane {
+        let outcome = Outcome::Error { message: NO_LANE.to_owned() };
+        cases.push(Case {
+            suite: "determinism".to_owned(),
+            name: "lanes".to_owned(),
+            time: Duration::ZERO,
+            outcome,
+        });
+    }
     junit::render("determinism", &cases)
 }
 

@@ -12,7 +12,7 @@ mod text;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use samestep_replay_traits::Seed;
+use samestep_replay_traits::{Expectation, Seed};
 
 pub(crate) use crate::report::file::ReportFile;
 pub(crate) use crate::report::text::{headline, kept_path, layout_note};
@@ -71,6 +71,13 @@ impl<'a> Judged<'a> {
             summary.handle_verdict(&lane.verdict);
         }
         Self { record, setting, lanes, summary }
+    }
+
+    /// Fails the check if it has only canaries and missing lanes. A lane that skips itself counts as a lane.
+    pub(crate) fn require_lane(&mut self) {
+        let is_lane =
+            |lane: &LaneRecord| lane.missing.is_none() && lane.tally.expectation() == Expectation::Same;
+        self.summary.has_no_lane = !self.record.lanes.iter().any(is_lane);
     }
 }
 
@@ -144,6 +151,8 @@ pub(crate) struct Summary {
     pub(crate) skipped: usize,
     pub(crate) caught: usize,
     pub(crate) not_compared: usize,
+    /// See [`Judged::require_lane`].
+    pub(crate) has_no_lane: bool,
 }
 
 impl Summary {
@@ -160,12 +169,14 @@ impl Summary {
         }
     }
 
-    /// Whether the check passed: no lane failed, and a canary was caught.
+    /// Whether the check passed: it has a lane, none failed, and a canary was caught.
     pub(crate) fn has_passed(&self, choice: Choice) -> bool {
-        self.failed == 0 && (self.caught > 0 || choice == Choice::Repeat)
+        !self.has_no_lane && self.failed == 0 && (self.caught > 0 || choice == Choice::Repeat)
     }
 }
 
+const NO_LANE: &str =
+    "the check has no lane except canaries, so it proves nothing: add a lane to the program";
 const WRITES: &str = "writing to a String must not fail";
 
 #[cfg(test)]

@@ -25,7 +25,14 @@ fn lane(name: &str, expectation: Expectation, locked: Locked, outcomes: Vec<Outc
     for (variation, outcome) in (0..).zip(outcomes) {
         tally.handle_run(variation, outcome, Duration::from_millis(u64::from(variation) + 1));
     }
-    LaneRecord { name: name.to_owned(), about: format!("about {NASTY}"), seed: SEED, locked, tally }
+    LaneRecord {
+        name: name.to_owned(),
+        about: format!("about {NASTY}"),
+        seed: SEED,
+        locked,
+        missing: None,
+        tally,
+    }
 }
 
 fn wrote(text: &str) -> Outcome {

@@ -7,10 +7,10 @@ use std::time::Duration;
 use crate::files::lock::Entry;
 use crate::plan::variation::differences;
 use crate::record::Choice;
-use crate::report::{Judged, LaneReport, Setting, Summary, WRITES, cause};
+use crate::report::{Judged, LaneReport, NO_LANE, Setting, Summary, WRITES, cause};
 use crate::stdout::escape_controls;
 use crate::verdict::compare::Excerpt;
-use crate::verdict::{Divergence, Finding, Group, LockCheck, RunFailure, Verdict};
+use crate::verdict::{Divergence, Finding, Group, LockCheck, MISSING, RunFailure, Verdict};
 
 /// The whole report: each lane, the times and the summary.
 pub(crate) fn render(judged: &Judged<'_>) -> String {
@@ -149,7 +149,11 @@ impl LaneReport {
                 write_conditions(*ran_variation, *variation, setting, text);
                 write_reproduce(text, &[*ran_variation, *variation]);
             }
-            Finding::SkipRefused { .. } | Finding::Empty | Finding::CanaryAgreed { .. } | Finding::NoRun => {}
+            Finding::SkipRefused { .. }
+            | Finding::Empty
+            | Finding::CanaryAgreed { .. }
+            | Finding::Missing
+            | Finding::NoRun => {}
         }
     }
 }
@@ -157,7 +161,7 @@ impl LaneReport {
 impl Summary {
     /// All counts in one line, then notes about them.
     pub(crate) fn render(&self, choice: Choice, time: Duration) -> String {
-        let Self { passed, failed, skipped, caught, not_compared } = self;
+        let Self { passed, failed, skipped, caught, not_compared, has_no_lane } = self;
         let mut text = format!(
             "{}: {passed} passed, {failed} failed, {skipped} skipped, {caught} canaries \
              caught, in {:.1} s\n",
@@ -166,6 +170,9 @@ impl Summary {
         );
         if *not_compared > 0 {
             writeln!(text, "note: {not_compared} lanes were not compared with the lock file").expect(WRITES);
+        }
+        if *has_no_lane {
+            writeln!(text, "error: {NO_LANE}").expect(WRITES);
         }
         if *caught == 0 {
             text.push_str("note: no canary was caught, so the check may miss differences\n");
@@ -205,6 +212,7 @@ pub(crate) fn headline(finding: &Finding) -> String {
              {ran_variation})"
         ),
         Finding::SkipRefused { reason } => format!("skipped, but SAMESTEP_REQUIRE=all forbids it: {reason}"),
+        Finding::Missing => MISSING.to_owned(),
         Finding::NoRun => "no run was made".to_owned(),
     }
 }

@@ -420,8 +420,8 @@ pub(crate) enum Locked {
     Blessing,
 }
 
-/// Whether a lane may be skipped in all runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Whether a lane may be skipped in all runs. The stricter value is the greater one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Skips {
     Allowed,
@@ -435,7 +435,7 @@ pub(crate) enum Verdict {
     Passed { entry: Entry, compared: LockCheck },
     /// The lane is a canary, and its runs differ.
     Caught { transcript_count: usize },
-    /// The lane cannot run on this machine.
+    /// The lane cannot run on this machine, or only the lock file has it.
     Skipped { reason: String },
     /// The lane failed.
     Failed(Finding),
@@ -469,9 +469,15 @@ pub(crate) enum Finding {
     SkippedInSome { variation: u32, reason: String, skipped_count: u32, ran_variation: u32 },
     /// All runs were skipped, and skips are not allowed.
     SkipRefused { reason: String },
+    /// Only the lock file has the lane, and that is not allowed.
+    Missing,
     /// There was no run.
     NoRun,
 }
+
+/// The reason for the skip or failure of a lane that only the lock file has.
+pub(crate) const MISSING: &str = "it is in the lock file, but is not a lane of this program: restore the lane, \
+    remove its line, or pass --partial if another program has it";
 
 /// Two groups of runs with different transcripts.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,6 +4,7 @@ mod browser;
 mod command;
 mod expected;
 mod golden;
+mod missing;
 mod planted;
 #[allow(dead_code, reason = "`check` uses the rest")]
 mod project;

@@ -136,6 +136,7 @@ fn check_subject(mut subject: Subject, mut runs: Runs) -> Result<CheckOutcome, B
         spawner,
         lock_file,
         missing_entry,
+        missing_lanes: Vec::new(),
         keep: args.keep.clone(),
         command,
         subject: Some(typed),
