@@ -72,8 +72,8 @@
 //!
 //! The check prints one line per lane, the details of each failure and the time per lane, and returns an exit code.
 //! `--report` writes the same as an HTML page, JUnit XML, JSON or text. After a mismatch, further runs change one
-//! condition at a time, and the report names the cause. If `samestep-check` is in `PATH`, runs on simulated nodes then
-//! distinguish the date, random bytes and thread order.
+//! condition at a time, and the report names the cause. If `samestep` or `samestep-check` is in `PATH`, runs on
+//! simulated nodes then distinguish the date, random bytes and thread order.
 //!
 //! - `--shard i/n` runs a part of the iterations on one of n machines. `merge` then gives the verdicts of the whole
 //!   check.

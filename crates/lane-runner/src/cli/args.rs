@@ -100,7 +100,7 @@ pub(crate) struct RunArgs {
     /// With --show: take one condition from iteration K, as in `time-zone=1`. May be repeated
     #[arg(long = "vary", value_name = "NAME=K", requires = "show")]
     pub(crate) overrides: Vec<Override>,
-    /// With --show: make the run on a simulated node. That needs `samestep-check` in PATH
+    /// With --show: make the run on a simulated node. That needs `samestep` or `samestep-check` in PATH
     #[arg(long, requires = "show")]
     pub(crate) simulated: bool,
     /// Seconds after which a run is killed and counts as failed [default: 60; 600 in an emulator with --builds, 1800

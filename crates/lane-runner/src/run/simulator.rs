@@ -24,13 +24,21 @@ pub(crate) enum Simulator {
 }
 
 impl Simulator {
-    /// The simulator of a lane binary: `samestep-check` in `PATH`.
+    /// The simulator of a lane binary: `samestep-check` in `PATH`, or else `samestep`, which contains it.
     pub(crate) fn find() -> Self {
-        let paths = env::var_os("PATH").unwrap_or_default();
-        let mut programs = env::split_paths(&paths).map(|directory| directory.join("samestep-check"));
-        let found = programs.find(|program| program.is_absolute() && program.is_file());
-        found.map_or(Self::Missing("`samestep-check` is not in PATH"), Self::Workers)
+        let found = find_program(&env::var_os("PATH").unwrap_or_default());
+        found.map_or(
+            Self::Missing("`samestep-check` is not in PATH, and neither is `samestep`"),
+            Self::Workers,
+        )
     }
+}
+
+fn find_program(paths: &OsStr) -> Option<PathBuf> {
+    ["samestep-check", "samestep"]
+        .into_iter()
+        .flat_map(|name| env::split_paths(paths).map(move |directory| directory.join(name)))
+        .find(|program| program.is_absolute() && program.is_file())
 }
 
 /// The settings of one simulated run. It is the first argument of the subcommand, as JSON. The command follows.
@@ -148,3 +156,19 @@ pub(crate) const NODE_KEY: &str = "SAMESTEP_NODE";
 const SUBCOMMAND: &str = "simulate";
 const REFUSAL_FILE: &str = "node-refusal";
 const DIRECTORY_ON_NODE: &str = "/tmp/lane_run.onnode";
+
+#[cfg(test)]
+mod tests {
+    use super::find_program;
+
+    #[test]
+    fn either_command_is_a_simulator() {
+        let directory = tempfile::tempdir().unwrap();
+        let directory = directory.path();
+        assert_eq!(find_program(directory.as_os_str()), None);
+        for name in ["samestep", "samestep-check"] {
+            std::fs::write(directory.join(name), "").unwrap();
+            assert_eq!(find_program(directory.as_os_str()), Some(directory.join(name)));
+        }
+    }
+}

@@ -145,7 +145,7 @@ fn lanes_get_the_diagnosis_from_the_program_in_path() {
     }
     workspace
         .run("--lane planted/hash-order --iterations 2")
-        .check(1, &["simulated runs can tell these apart, but `samestep-check` is not in PATH\n"]);
+        .check(1, &["simulated runs can tell these apart, but `samestep-check` is not in PATH, and neither is `samestep`\n"]);
     let passed = run("--lane control/holds --iterations 2 --bless");
     assert!(passed.code == Some(0) && !passed.stderr.contains("simulated"), "{passed}");
 }

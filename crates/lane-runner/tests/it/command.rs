@@ -105,12 +105,13 @@ impl std::fmt::Display for Ran {
     }
 }
 
-/// An installed `samestep-check` would change the diagnoses.
+/// An installed `samestep` or `samestep-check` would change the diagnoses.
 #[expect(clippy::disallowed_methods, reason = "the lanes need the tools of the machine")]
 fn path_without_simulator() -> OsString {
     let inherited = std::env::var_os("PATH").unwrap();
-    let paths =
-        std::env::split_paths(&inherited).filter(|directory| !directory.join("samestep-check").exists());
+    let paths = std::env::split_paths(&inherited).filter(|directory| {
+        !["samestep", "samestep-check"].iter().any(|name| directory.join(name).is_file())
+    });
     std::env::join_paths(paths).unwrap()
 }
 
