@@ -157,6 +157,10 @@ pub(super) fn run_salvage(args: &SalvageArgs) -> Result<Outcome, Failed> {
     if salvaged.end_is_unknown {
         writeln!(Output, "the end of the log is corrupt: it is not known whether more events followed")?;
     }
+    if salvaged.damaged.is_empty() && salvaged.epochs.iter().all(|epoch| epoch.copied + epoch.recovered == 0)
+    {
+        writeln!(Output, "no event was found, so the new log is empty")?;
+    }
     if salvaged.has_no_start {
         writeln!(
             Output,

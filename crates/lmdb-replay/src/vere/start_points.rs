@@ -12,12 +12,16 @@ use crate::vere::survey::{SnapshotFiles, Survey};
 pub(crate) fn has_start(root: &Path, survey: &Survey) -> bool {
     let oldest = survey.epochs.first().map(|epoch| epoch.number.saturating_add(1));
     let first = survey.first().or(oldest).unwrap_or(1);
+    first <= 1 || has_state_for(root, survey, first)
+}
+
+/// Whether the pier has a snapshot or rock from which a replay needs no event before `first`.
+pub(crate) fn has_state_for(root: &Path, survey: &Survey, first: u64) -> bool {
     // A replay can start from a state if the log has the event after it.
     let leads_on = |event: u64| event.saturating_add(1) >= first;
     // For some layouts the event is unknown here, but the runtime knows it.
     let is_start = |files: &SnapshotFiles| files.is_whole() && files.event.is_none_or(leads_on);
-    first <= 1
-        || survey.epochs.iter().any(|epoch| is_start(&epoch.snapshot))
+    survey.epochs.iter().any(|epoch| is_start(&epoch.snapshot))
         || is_start(&survey.snapshot)
         || rock::list(root).is_ok_and(|rocks| {
             rocks.iter().rev().any(|(number, _)| leads_on(*number) && is_rock(root, *number))

@@ -13,8 +13,8 @@ use serde_json::Value;
 
 use crate::corruptions::{CORRUPTIONS, change_pages_of};
 use crate::model::{
-    WRITE, append, copy_tree, events, jam, make_pier, make_three_epochs, put_snapshot, run, scratch, text,
-    tree,
+    WRITE, append, copy_tree, events, jam, make_pier, make_three_epochs, outcome, put_snapshot, run, scratch,
+    text, tree,
 };
 
 type Events = BTreeMap<u64, Vec<u8>>;
@@ -57,6 +57,22 @@ fn counts_of_one_are_printed_in_the_singular() {
     make_pier(&small, DiskVersion::Epochs, 9);
     let verified = String::from_utf8(run(&["verify", text(&small)]).stdout).unwrap();
     assert!(verified.starts_with("sound: 1 epoch, 9 events read\n"), "{verified}");
+}
+
+#[test]
+fn log_without_its_boot_events_is_incomplete() {
+    for disk in [DiskVersion::Epochs, DiskVersion::Flat] {
+        for (last, code, line) in [(0, 2, "no event was found"), (1, 2, "event 2: missing"), (2, 0, "")] {
+            let dir = scratch();
+            let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
+            make_pier(&root, disk, last);
+            fs::remove_dir_all(root.join(".urb/chk")).unwrap();
+            let (found, shown) = outcome(&["salvage", text(&root), text(&saved)]);
+            assert!(found == Some(code) && shown.contains(line), "{disk:?} {last}: {shown}");
+            assert_eq!(shown.contains("cannot be replayed"), last == 0, "{shown}");
+            assert_eq!(outcome(&["verify", text(&saved)]).0, Some(code));
+        }
+    }
 }
 
 /// All readable events of all files.

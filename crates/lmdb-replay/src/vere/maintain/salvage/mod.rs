@@ -28,7 +28,7 @@ use crate::vere::maintain::versions::refuse_unknown;
 use crate::vere::meta::{Identity, TABLE};
 use crate::vere::pier::{Access, LOCK_FILE, LOG_DIR, Pier, PierError, SNAPSHOT_DIR, check_unused};
 use crate::vere::ranges::Ranges;
-use crate::vere::start_points::has_start;
+use crate::vere::start_points::{has_start, has_state_for};
 use crate::vere::survey::{
     EPOC_BYTES_MAX, EPOC_FILE, SNAPSHOT_FILES, SnapshotFiles, Survey, VERE_BYTES_MAX, VERE_FILE,
 };
@@ -117,7 +117,9 @@ pub fn salvage_with(
     new_dirs.keep();
     drop((temporary, guard));
     let pier = Pier::open(to, Access::Read, ProcessIds::Honour)?;
-    salvaged.has_no_start = !has_start(to, &at(to, Survey::of(&pier))?);
+    let survey = at(to, Survey::of(&pier))?;
+    let is_empty = survey.first().is_none() && !has_state_for(to, &survey, 1);
+    salvaged.has_no_start = is_empty || !has_start(to, &survey);
     Ok(salvaged)
 }
 
@@ -178,7 +180,8 @@ impl Work<'_> {
         let first = expected.iter().map(|source| source.number.saturating_add(1)).min().unwrap_or(1);
         let claims =
             expected.iter().flat_map(|source| [source.last(), source.claimed_last, Some(source.number)]);
-        let last = claims.chain([snapshot.event]).flatten().max().unwrap_or(0);
+        // Every ship has had its boot events.
+        let last = claims.chain([snapshot.event]).flatten().fold(identity.life.into(), u64::max);
         let newest = expected.iter().max_by_key(|source| (source.number, source.last()));
         let has_certain_end = newest.is_none_or(|source| source.has_certain_end);
 
