@@ -562,6 +562,14 @@ impl Problem {
             Self::EpochStart { expected, found } if found < expected => {
                 "compare both epochs, which have events in common; `salvage` merges them into one log"
             }
+            Self::FirstEvent { expected, found } if found < expected => {
+                "the epoch begins too early: check the directory's name, and compare its first events with the \
+                 previous epoch; `salvage` puts each event into its epoch"
+            }
+            // Only a flat log, which becomes epoch 0, can be chopped within a data file.
+            Self::FirstEvent { expected: 2.., .. } => {
+                "check the directory's name, and look for the epoch's first events in backups"
+            }
             Self::FirstEvent { .. } => {
                 "start from a snapshot or rock of an event in the log, or look for the older part, which was chopped"
             }

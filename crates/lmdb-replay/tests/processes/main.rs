@@ -4,6 +4,7 @@
 mod cli;
 mod copies;
 mod corruptions;
+mod first_event;
 #[path = "../it/kernel.rs"]
 mod kernel;
 #[cfg(target_os = "linux")]

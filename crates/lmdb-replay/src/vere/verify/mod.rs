@@ -288,6 +288,9 @@ impl Check<'_> {
             let is_misnamed = end.is_some_and(|end| end != epoch.number && end.checked_add(1) == first);
             match (end, first) {
                 (_, Some(first)) if is_misnamed => self.add(&epoch.path, Problem::EpochName { first }),
+                // No event is missing, although the name suggests a gap. `FirstEvent` reports the overlap.
+                (Some(end), Some(first))
+                    if first <= end && end < epoch.number && end_of(epoch) >= Some(epoch.number) => {}
                 (Some(end), _) if end != epoch.number => {
                     self.add(&epoch.path, Problem::EpochStart { expected: end, found: epoch.number });
                 }
