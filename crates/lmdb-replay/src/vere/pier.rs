@@ -220,6 +220,9 @@ impl Pier {
 
     /// The log, with all its epochs.
     ///
+    /// Each payload begins with the event's mug. Split it with [`StoredEvent::decode`](super::StoredEvent::decode), and
+    /// pass only the jam to [`Job::cue`](super::Job::cue).
+    ///
     /// # Errors
     ///
     /// Those of [`Self::epochs`], and [`PierError::Log`] if two directories have the same epoch.
