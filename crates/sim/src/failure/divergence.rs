@@ -32,6 +32,11 @@ impl fmt::Display for Divergence {
             self.seed
         )?;
         writeln!(f, "HashMap, an address, a clock of the machine, a thread, or a static of an earlier run")?;
+        writeln!(
+            f,
+            "`tokio::select!` and `tokio::sync::watch` also choose at random, without the seed: write"
+        )?;
+        writeln!(f, "`select! {{ biased; .. }}`, and use the channels of samestep-local-sync")?;
         for event in &self.common {
             writeln!(f, "  both    {}", Line(event))?;
         }
