@@ -189,50 +189,6 @@ pub use scenario::context::SimContext;
 pub use scenario::faults::chaos::Chaos;
 pub use world::SimWorld;
 
+// Globs keep the front page short.
 #[doc(no_inline)]
-pub use chaos::{
-    AssertionStats, BuggifySite, CheckFailure, ContractViolation, FaultEvent, FaultFamily, FaultLog,
-    Invariant, InvariantView, StateRegistry, buggify_sites, invariant_fn,
-};
-#[doc(no_inline)]
-pub use compat::{
-    CodecError, ConnectionStateChange, Endpoint, Event, EventQueue, IntoOutcome, InvariantCheck, JsonCodec,
-    LocalityConfig, MESSAGE_BYTES_MAX, MessageCodec, NetworkAddress, NetworkAddressParseError,
-    NetworkOperation, NetworkProvider, Process, RandomProvider, RebootKind, ScheduledEvent,
-    SimulationBuilder, SimulationError, SimulationMetrics, SimulationReport, SimulationResult, TaskProvider,
-    TcpListenerTrait, TimeProvider, UID, Verdict, WELL_KNOWN_RESERVED_COUNT, WellKnownToken, WorkloadRunner,
-    WorkloadTopology, buggify_init, buggify_reset, current_sim_seed, flags, get_assertion_results,
-    get_current_sim_seed, panic_on_assertion_violations, reset_assertion_results, reset_sim_rng,
-    sample_duration, set_sim_seed, sim_random, sim_random_range, sim_random_range_or_default,
-    validate_assertion_contracts,
-};
-#[doc(no_inline)]
-pub use network::{
-    ChaosConfiguration, ConnectFailureMode, LatencyDistribution, Message, MessageAction,
-    NetworkConfiguration, NetworkFaults, NetworkLimits, Partition, PartitionId, PartitionStrategy,
-    SimNetwork,
-};
-#[doc(no_inline)]
-pub use providers::{
-    SimFile, SimLock, SimNetworkProvider, SimProviders, SimRandomProvider, SimStorageProvider,
-    SimTaskProvider, SimTcpListener, SimTcpStream, SimTimeProvider, SimUdpSocket,
-};
-#[doc(no_inline)]
-pub use runner::{
-    Attrition, AttritionScope, CheckReport, Count, Divergence, Failure, FaultContext, FaultInjector, Holds,
-    IterationControl, LocalityInfo, Node, Peer, ProcessFuture, Replay, ReplayParseError, TaskState,
-    on_fresh_thread, replay, timeline,
-};
-#[doc(no_inline)]
-pub use sim::{
-    Chance, ChoiceFamily, ChoiceKey, ClockConfiguration, DiskOperation, Down, NodeId, SchedulePolicy,
-    SimJoinHandle, SimTime, SleepFuture, Tape, TaskId, TaskPanic, TraceEvent, Traced, WeakSimWorld,
-    WorldConfig,
-};
-#[cfg(all(feature = "intercept", target_os = "linux"))]
-#[doc(no_inline)]
-pub use sim::{Intercepted, InterceptedCalls};
-#[doc(no_inline)]
-pub use storage::{
-    CrashConfiguration, DamageExtent, DiskFault, DiskFaultRates, DiskImage, FaultBudget, StorageConfiguration,
-};
+pub use self::{chaos::*, compat::*, network::*, providers::*, runner::*, sim::*, storage::*};

@@ -7,18 +7,20 @@ use std::time::Duration;
 async fn count<const SYNCS: bool>(context: SimContext) -> Result<(), Box<dyn std::error::Error>> {
     let file = context.storage().open("count".as_ref(), OpenOptions::read_write().create()).await?;
     context.storage().sync_dir("".as_ref()).await?;
-    let mut count = Box::new([0; 8]);
+    let mut count = 0;
     if file.metadata().await?.len == 8 {
-        count = file.read_exact_at(count, 0).await.1;
+        let (result, bytes) = file.read_exact_at(Box::new([0; 8]), 0).await;
+        count = result.map(|()| u64::from_le_bytes(*bytes))?;
     }
     loop {
-        let (acked, next) = (context.state().get("acked").unwrap_or(0), u64::from_le_bytes(*count) + 1);
-        assert!(next > acked, "{acked} was acknowledged, but the next number is {next}");
-        count = file.write_all_at(Box::new(next.to_le_bytes()), 0).await.1;
+        count += 1;
+        let acked = context.state().get("acked").unwrap_or(0);
+        assert!(count > acked, "{acked} was acknowledged, but the next number is {count}");
+        file.write_all_at(Box::new(count.to_le_bytes()), 0).await.0?;
         if SYNCS {
             file.sync_data().await?; // Without this line, a crash can lose acknowledged numbers.
         }
-        context.state().publish("acked", next);
+        context.state().publish("acked", count);
         context.sleep(Duration::from_millis(100)).await;
     }
 }
