@@ -8,7 +8,7 @@
 //! | [`backlog::Backlog`] | every replica | replaces `Outbox` if payloads must stay on disk; see [`backlog`] |
 //! | [`TranscriptWriter`] | tests | hashes deliveries, to compare runs |
 //!
-//! The program below uses the first three. [`compat`] has the names of version 0.1.0.
+//! [`compat`] has the names of version 0.1.0.
 //!
 //! # Overview
 //!
