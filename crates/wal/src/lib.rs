@@ -8,7 +8,12 @@
 //! | [`Options`] | the [`CommitPolicy`], segment size and limits |
 //! | [`Ticket`] | append now, and wait for durability later |
 //!
-//! The [`guide`] covers durability and Raft.
+//! The [`guide`] covers durability, Raft and the format.
+//!
+// The first definition of a link applies, so these replace the README's links to files.
+//! [durability-page]: guide::durability
+//! [raft-page]: guide::raft
+//! [wal-format-page]: guide::format
 //!
 #![doc = include_str!("../README.md")]
 #![deny(unsafe_code)]
@@ -88,6 +93,8 @@ pub mod guide {
     pub mod durability {}
     #[doc = include_str!("../docs/raft.md")]
     pub mod raft {}
+    #[doc = include_str!("../docs/wal-format.md")]
+    pub mod format {}
 }
 
 /// The state machines inside [`Wal`] and [`AsyncWal`]. They do no I/O: use them to write a driver of your own.
