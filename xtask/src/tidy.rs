@@ -7,6 +7,7 @@ mod length;
 mod licences;
 mod manifest;
 mod modules;
+mod pins;
 mod readmes;
 mod reasons;
 mod root_docs;
@@ -59,6 +60,7 @@ const RULES: &[Rule] = &[
     layout::check,
     length::check,
     licences::check,
+    pins::check,
     readmes::check,
     root_docs::check,
     unsafety::check,

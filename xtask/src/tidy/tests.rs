@@ -86,6 +86,34 @@ fn check_edge(dir: &str, table: &str, to: &str, expected: &[&str]) {
 }
 
 #[test]
+fn user_of_hidden_items_pins_their_crate() {
+    let owner = format!(
+        "{TIDY}#[doc(hidden)] pub mod private {{}} #[doc(hidden)] pub use a::{{B, C}}; \
+         pub struct Open {{ #[doc(hidden)] pub is_secret: bool }}"
+    );
+    let unpinned: &[&str] = &["crates/wal/Cargo.toml:7: the crate uses the hidden item"];
+    for (version, code, expected) in [
+        ("0.1.0", "use samestep_replay_traits::{Open, private::A};", unpinned),
+        ("0.1.0", "fn f(_: samestep_replay_traits::C) {}", unpinned),
+        ("=0.1", "fn f() { open().is_secret; }", unpinned),
+        ("=0.1.0", "use samestep_replay_traits::private;", &[]),
+        ("0.1.0", "use samestep_replay_traits::Open; fn private() {}", &[]),
+    ] {
+        let manifest = manifest_with_edge("crates/wal", "dependencies", "replay-traits")
+            .replace("{ path", &format!("{{ version = '{version}', path"));
+        let user = format!("{TIDY}{code}");
+        check(
+            &[
+                ("crates/replay-traits/src/lib.rs", &owner),
+                ("crates/wal/Cargo.toml", &manifest),
+                ("crates/wal/src/lib.rs", &user),
+            ],
+            expected,
+        );
+    }
+}
+
+#[test]
 fn edges_point_down() {
     check_edge("crates/wal", "dependencies", "replay-traits", &[]);
     check_edge("crates/wal", "dev-dependencies", "memory-providers", &[]);

@@ -6,6 +6,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use cargo_metadata::semver::Op;
 use cargo_metadata::{DependencyKind, Metadata, MetadataCommand, TargetKind};
 
 use crate::tidy::Violation;
@@ -41,6 +42,8 @@ pub(crate) struct Edge {
     pub(crate) key: String,
     pub(crate) to: PathBuf,
     pub(crate) is_dev: bool,
+    /// Whether it accepts only one version.
+    pub(crate) is_pinned: bool,
 }
 
 /// A target of a package.
@@ -77,7 +80,9 @@ impl Tree {
             let edges = package.dependencies.iter().filter_map(|dependency| {
                 let to = below_root(dependency.path.as_ref()?.as_std_path());
                 let key = dependency.rename.clone().unwrap_or_else(|| dependency.name.clone());
-                Some(Edge { key, to, is_dev: dependency.kind == DependencyKind::Development })
+                let is_pinned =
+                    dependency.req.comparators.iter().any(|it| it.op == Op::Exact && it.patch.is_some());
+                Some(Edge { key, to, is_dev: dependency.kind == DependencyKind::Development, is_pinned })
             });
             let crates = package.targets.iter().map(|target| Crate {
                 root: below_root(target.src_path.as_std_path()),
