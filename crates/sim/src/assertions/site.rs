@@ -6,7 +6,6 @@
 
 use std::cmp::Ordering;
 use std::fmt;
-use std::sync::OnceLock;
 use std::sync::atomic::{self, AtomicU32};
 
 /// A line in a program's source that has a check, such as `assert_always!`, or can inject a fault, such as `buggify!`.
@@ -193,7 +192,9 @@ macro_rules! __site {
 
 #[cfg(any(target_os = "linux", target_os = "android", target_os = "freebsd", target_vendor = "apple"))]
 mod registry {
-    use super::{OnceLock, Site, atomic};
+    use std::sync::OnceLock;
+
+    use super::{Site, atomic};
 
     pub(super) fn all() -> &'static [&'static Site] {
         static ALL: OnceLock<Vec<&'static Site>> = OnceLock::new();

@@ -4,8 +4,6 @@ use std::fmt;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
-
 /// A day of the years 1970 to 2199. Its first second is that of UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Date {
@@ -31,9 +29,7 @@ impl Date {
     /// The next midnight, as it was at the first call in this process.
     pub(crate) fn tomorrow() -> Self {
         static TOMORROW: OnceLock<Date> = OnceLock::new();
-        // The clock of the C library is the simulated one on the threads of runs.
-        let seconds = || u64::try_from(clock_gettime(ClockId::Realtime).tv_sec).unwrap_or(0);
-        *TOMORROW.get_or_init(|| Self::after(Duration::from_secs(seconds())))
+        *TOMORROW.get_or_init(|| Self::after(host_time()))
     }
 
     /// The number whose hexadecimal digits spell the date, such as `0x2031_0724`.
@@ -82,6 +78,18 @@ impl fmt::Display for Date {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{:02}-{:02}", self.year, self.month, self.day)
     }
+}
+
+/// The host's time since 1970. The clock of the C library is the simulated one on the threads of runs.
+#[cfg(target_os = "linux")]
+fn host_time() -> Duration {
+    Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::Realtime)).unwrap_or_default()
+}
+
+/// The host's time since 1970. Nothing intercepts the clock on this system.
+#[cfg(not(target_os = "linux"))]
+fn host_time() -> Duration {
+    std::time::UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 
 const DAY: Duration = Duration::from_secs(86_400);
