@@ -58,7 +58,8 @@ impl Address {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
         }
         for (to, from) in raw.sun_path.iter_mut().zip(bytes) {
-            *to = from.cast_signed();
+            // `c_char` is signed on x86-64, and unsigned on arm64.
+            *to = libc::c_char::from_ne_bytes([*from]);
         }
         let mut this = Self::empty();
         this.put(raw);
@@ -113,7 +114,7 @@ impl Address {
         }
         // SAFETY: the storage is large enough and aligned for it, and all its bytes are initialised.
         let raw = unsafe { ptr::from_ref(&self.storage).cast::<libc::sockaddr_un>().read() };
-        let bytes: Vec<u8> = raw.sun_path.iter().map(|byte| byte.cast_unsigned()).collect();
+        let bytes: Vec<u8> = raw.sun_path.iter().flat_map(|byte| byte.to_ne_bytes()).collect();
         let bytes = &bytes[..path_len.min(UNIX_PATH_BYTES)];
         let end = bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len());
         // An abstract name begins with a zero byte, and is not a path.
