@@ -18,6 +18,10 @@ mod jobs;
 mod program;
 #[doc(hidden)]
 pub mod service;
+#[cfg_attr(
+    not(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")),
+    expect(dead_code, reason = "no program starts on this system")
+)]
 mod settings;
 
 #[cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
@@ -32,7 +36,7 @@ pub use container::Container;
 pub use error::{RunError, Unsupported, WaitingThread};
 pub use platform::check_support;
 #[doc(hidden)]
-pub use platform::snapshots;
+pub use platform::{snapshots, tracks_dirty_pages};
 // For samestep-compose, as `service` is.
 #[doc(hidden)]
 pub use platform::{Debugger, RootFiles};

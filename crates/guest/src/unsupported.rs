@@ -1,6 +1,7 @@
 //! Systems without simulated nodes for programs: all runs fail with the reason.
 
 use std::collections::BTreeMap;
+use std::env::consts::{ARCH, OS};
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
@@ -22,7 +23,18 @@ use crate::settings::Main;
 ///
 /// [`Unsupported`] with the reason in one line.
 pub fn check_support() -> Result<(), Unsupported> {
-    Err(Unsupported { reason: "use Linux on x86-64 with glibc".to_owned() })
+    let reason = match (OS, ARCH) {
+        ("linux", "x86_64") => "this build does not use glibc; build for x86_64-unknown-linux-gnu".to_owned(),
+        _ => format!(
+            "nodes need Linux on x86-64, and this is {OS} on {ARCH}; use such a host, or a full x86-64 virtual machine"
+        ),
+    };
+    Err(Unsupported { reason })
+}
+
+/// No file is mapped here.
+pub fn tracks_dirty_pages() -> bool {
+    false
 }
 
 /// A main function that nothing calls.

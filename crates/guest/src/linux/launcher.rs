@@ -1,7 +1,7 @@
 //! Processes for programs, from the test process's side.
 
 use std::cell::{Cell, RefCell};
-use std::io::{self, IoSlice, Read, Write};
+use std::io::{self, BufRead, BufReader, IoSlice, Read, Write};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
@@ -19,9 +19,7 @@ use crate::error::Unsupported;
 use crate::linux::affinity::SharedProcessor;
 use crate::linux::link::Link;
 use crate::linux::patch::Table;
-use crate::linux::sys::{
-    CANNOT_MAP_CODE, REQUEST_BYTES, Request, SERVER_ARGUMENT, SERVER_VARIABLE, SUPPORTED, layout,
-};
+use crate::linux::sys::{REQUEST_BYTES, Request, SERVER_ARGUMENT, SERVER_VARIABLE, check_dispatch, layout};
 use crate::linux::wire::{Reply, SnapshotRequest, Start, Turn};
 
 /// Checks whether this machine can run programs on simulated nodes. To skip a test on machines that cannot, call this
@@ -167,23 +165,27 @@ fn server() -> MutexGuard<'static, Option<Result<UnixStream, Unsupported>>> {
 
 /// Starts the server at the first call.
 fn with_server<T>(body: impl FnOnce(&mut UnixStream) -> T) -> Result<T, Unsupported> {
-    let start = || match start_server() {
-        Ok((control, SUPPORTED)) => Ok(control),
-        Ok((_, CANNOT_MAP_CODE)) => Err("allow the test to map a memory file as code".to_owned()),
-        Ok(_) => Err("use Linux 5.11 or newer, with syscall user dispatch".to_owned()),
-        Err(error) => Err(format!("the test binary could not start itself a second time: {error}")),
+    let start = || {
+        // An emulator may not be able to start the server at all.
+        check_dispatch()?;
+        match start_server() {
+            Ok((control, reason)) if reason.is_empty() => Ok(control),
+            Ok((_, reason)) => Err(reason),
+            Err(error) => Err(format!("the test binary could not start itself a second time: {error}")),
+        }
     };
     let mut server = server();
     let started = server.get_or_insert_with(|| start().map_err(|reason| Unsupported { reason }));
     started.as_mut().map(body).map_err(|unsupported| unsupported.clone())
 }
 
-fn start_server() -> io::Result<(UnixStream, u8)> {
+/// Returns the control socket, and the first line of the server.
+fn start_server() -> io::Result<(UnixStream, String)> {
     // Each running program takes two descriptors, and the usual soft limit is only 1,024.
     let limit = getrlimit(Resource::Nofile);
     let doubled = limit.current.map(|soft| soft.saturating_mul(2).min(limit.maximum.unwrap_or(soft)));
     let _raised = setrlimit(Resource::Nofile, Rlimit { current: doubled, ..limit });
-    let (mut ours, theirs) = UnixStream::pair()?;
+    let (ours, theirs) = UnixStream::pair()?;
     let server = Command::new("/proc/self/exe")
         .arg(SERVER_ARGUMENT)
         .env(SERVER_VARIABLE, "1")
@@ -192,9 +194,9 @@ fn start_server() -> io::Result<(UnixStream, u8)> {
         .spawn()?;
     // Not waited for: it ends after this process, when its socket closes.
     drop(server);
-    let mut answer = [0];
-    ours.read_exact(&mut answer)?;
-    Ok((ours, answer[0]))
+    // The buffer takes no later message, because the server then waits for a request.
+    let line = BufReader::new(&ours).lines().next().ok_or(io::ErrorKind::UnexpectedEof)??;
+    Ok((ours, line))
 }
 
 fn request(request: Request, descriptors: &[BorrowedFd<'_>]) -> io::Result<i32> {

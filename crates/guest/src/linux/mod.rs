@@ -24,4 +24,5 @@ pub use debugger::Debugger;
 pub use execution::RootFiles;
 pub(crate) use execution::{execute, exit_status};
 pub use launcher::check_support;
+pub use process::tracks_dirty_pages;
 pub(crate) use sys::{Entry, ask_test};

@@ -87,7 +87,7 @@ fn programs_run_under_dockers_seccomp_rules() {
     run_under(docker::rules, || check_others(Command::new("/proc/self/exe")));
 }
 
-/// The answer of Linux before 5.11.
+/// The answer of qemu-user, and of Linux before 5.11.
 fn without_dispatch() -> [SeccompFilter; 1] {
     const SET_SYSCALL_USER_DISPATCH: u64 = 59;
     let is_option =
@@ -102,7 +102,7 @@ fn without_dispatch() -> [SeccompFilter; 1] {
 fn missing_syscall_user_dispatch_is_reported_in_one_line() {
     run_under(without_dispatch, || {
         let unsupported = samestep_guest::check_support().unwrap_err().to_string();
-        assert!(unsupported.contains("Linux 5.11 or newer"), "{unsupported}");
+        assert!(unsupported.contains("syscall user dispatch; use "), "{unsupported}");
         assert_eq!(unsupported.lines().count(), 1);
     });
 }

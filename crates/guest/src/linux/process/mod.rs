@@ -21,6 +21,7 @@ use crate::linux::wire::{
     BlockedThread, DebuggerCommand, Decision, ExitReason, ProgramId, Reply, Report, SnapshotRequest, Stack,
     Start, Step, Stream, Turn,
 };
+pub use dirty::tracks_dirty_pages;
 pub(crate) use dirty::{PAGE_BYTES, WINDOW_BYTES};
 pub(crate) use page_cache::{PageCache, PageCaches};
 use parker::{Parker, WakeReason};

@@ -169,10 +169,11 @@ pub(super) fn handle_signal(signal: u8, action: SignalAction) {
 
 type ProgramHandler = unsafe extern "C" fn(i32, *mut SignalInfo, *mut libc::ucontext_t);
 
-/// Whether this machine has the mechanism.
-pub(super) fn is_supported() -> bool {
+/// Checks that this machine has the mechanism.
+pub(super) fn probe() -> io::Result<()> {
     // SAFETY: switching it off, where it is off, changes nothing.
-    unsafe { libc::prctl(PR_SET_SYSCALL_USER_DISPATCH, PR_SYS_DISPATCH_OFF, 0, 0, 0) == 0 }
+    let result = unsafe { libc::prctl(PR_SET_SYSCALL_USER_DISPATCH, PR_SYS_DISPATCH_OFF, 0, 0, 0) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Traps the system calls of the calling thread from now on: it is in the program when this returns.

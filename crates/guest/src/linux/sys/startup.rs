@@ -10,13 +10,15 @@ use samestep_provider_traits::simulator;
 
 use super::entry::{Entry, address_of};
 use super::functions::{reports, threads};
-use super::server::Constructor;
 use super::{auxv, calls, dispatch, executable, functions, heap, machine, sites, stack, watchdog};
 use crate::linux::kernel::STACK_BYTES;
 use crate::linux::link::{Link, PipeEnds};
 use crate::linux::patch::Group;
 use crate::linux::process::{self, Machine, Threads};
 use crate::linux::wire::{Code, Start};
+
+/// A static constructor, which takes `argc`, `argv` and `envp`.
+pub(super) type Constructor = unsafe extern "C" fn(c_int, *mut *mut c_char, *mut *mut c_char);
 
 unsafe extern "C" {
     static environ: *mut *mut c_char;

@@ -121,6 +121,11 @@ impl Protection {
     }
 }
 
+/// Whether this host can show the changed pages of a mapped file.
+pub fn tracks_dirty_pages() -> bool {
+    Protector::new().is_ok()
+}
+
 pub(crate) const PAGE_BYTES: u64 = 4096;
 /// Files are read and protected in aligned parts of this size, so that holes need no page tables.
 pub(crate) const WINDOW_BYTES: u64 = 1 << 20;

@@ -100,12 +100,7 @@ fn sites_of(start: &Start) -> Option<&Sites> {
 }
 
 fn prepare_machine() -> Result<(), String> {
-    const HAS_FSGSBASE: u64 = 2;
     let failed = |error: io::Error| format!("its process could not be prepared: {error}");
-    // SAFETY: getauxval(3) has no conditions.
-    if unsafe { libc::getauxval(libc::AT_HWCAP2) } & HAS_FSGSBASE == 0 {
-        return Err("this machine does not allow the instruction wrfsbase".to_owned());
-    }
     hosts::supervise().and_then(|()| vdso::map()).map_err(failed)?;
     heap::reserve(libc::MAP_SHARED);
     heap::take_over_global_allocator().map_err(|error| {

@@ -8,7 +8,7 @@
 mod poison;
 mod redirect;
 
-use std::ptr;
+use std::{io, ptr};
 
 use super::dispatch;
 use crate::linux::process;
@@ -45,15 +45,27 @@ pub(super) fn reserve(sharing: i32) {
         // SAFETY: mallopt(3) has no conditions.
         unsafe { libc::mallopt(option, bytes) };
     }
+    if let Err(error) = map(sharing) {
+        panic!("cannot reserve addresses for the heap, which `ulimit -d` must not limit: {error}");
+    }
+    // SAFETY: the process has one thread.
+    unsafe { IS_SHARED = sharing == libc::MAP_SHARED };
+}
+
+/// Checks that the host grants the addresses of a shared heap.
+pub(super) fn probe() -> io::Result<()> {
+    map(libc::MAP_SHARED)?;
+    // SAFETY: the mapping is new, and nothing uses it.
+    unsafe { libc::munmap(ptr::without_provenance_mut(BASE), BYTES) };
+    Ok(())
+}
+
+fn map(sharing: i32) -> io::Result<()> {
     let flags = sharing | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE | libc::MAP_FIXED_NOREPLACE;
     let protection = libc::PROT_READ | libc::PROT_WRITE;
     // SAFETY: the flags refuse a range that is in use.
-    let at = unsafe {
-        libc::mmap(ptr::without_provenance_mut(BASE), RANGES * RANGE_BYTES, protection, flags, -1, 0)
-    };
-    assert_eq!(at.addr(), BASE, "cannot reserve addresses for the heap: {}", std::io::Error::last_os_error());
-    // SAFETY: the process has one thread.
-    unsafe { IS_SHARED = sharing == libc::MAP_SHARED };
+    let at = unsafe { libc::mmap(ptr::without_provenance_mut(BASE), BYTES, protection, flags, -1, 0) };
+    if at.addr() == BASE { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Whether the kernel allocates here.
@@ -82,7 +94,7 @@ pub(super) fn used() -> [std::ops::Range<u64>; PARTS] {
 /// Whether a block is of this heap.
 #[inline]
 pub(super) fn has(block: *mut u8) -> bool {
-    block.addr().wrapping_sub(BASE) < RANGES * RANGE_BYTES
+    block.addr().wrapping_sub(BASE) < BYTES
 }
 
 /// A new block, and whether its bytes are zero. Null if `bytes` is beyond [`RANGE_BYTES`], or memory has run out.
@@ -153,6 +165,8 @@ fn abort(reason: &str) -> ! {
 
 /// Below the addresses that Linux gives out by itself, and above those of programs.
 const BASE: usize = 0x2000_0000_0000;
+/// The size of all ranges together.
+pub(super) const BYTES: usize = RANGES * RANGE_BYTES;
 const RANGE_BYTES: usize = 1 << 35;
 /// For blocks of up to [`RANGE_BYTES`].
 const RANGES: usize = 36;

@@ -2,6 +2,11 @@
 //!
 //! It has one thread and no descriptors of tests, so a fork of it is sound and inherits nothing. Linux kills its
 //! processes when it ends, and it ends when the test process closes the control socket, in whatever way.
+//!
+//! Its first message is one line with the reason why the host is unsupported. An empty line means that it is ready.
+
+mod stack_limit;
+mod support;
 
 use std::ffi::{c_char, c_int};
 use std::io::{IoSliceMut, Write};
@@ -18,8 +23,10 @@ use rustix::process::{
     set_child_subreaper, waitid, waitpgid, waitpid,
 };
 
-use super::{auxv, dispatch, image, startup};
+use super::startup::{self, Constructor};
+use super::{auxv, image};
 use crate::linux::link::PipeEnds;
+pub(crate) use support::check_dispatch;
 
 /// A message to the server. The reply is an `i32`, and a `u64` with the CPU microseconds of the processes that it reaped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,16 +59,8 @@ impl Request {
 
 /// Set in the environment of the server. Its value counts the starts.
 pub(crate) const SERVER_VARIABLE: &str = "SAMESTEP_GUEST_SERVER";
-/// The first byte from a server whose machine supports syscall user dispatch.
-pub(crate) const SUPPORTED: u8 = 1;
-const UNSUPPORTED: u8 = 0;
-/// The first byte from a server that cannot map the table of sites.
-pub(crate) const CANNOT_MAP_CODE: u8 = 2;
 /// A binary without the server's constructor would run its tests again. It refuses this argument instead.
 pub(crate) const SERVER_ARGUMENT: &str = "--samestep-guest-server";
-
-/// A static constructor, which takes `argc`, `argv` and `envp`.
-pub(super) type Constructor = unsafe extern "C" fn(c_int, *mut *mut c_char, *mut *mut c_char);
 
 /// The C library calls this function in each process of the binary, before all other constructors. In the server it
 /// never returns, and each program runs the others as its first steps.
@@ -76,10 +75,11 @@ unsafe extern "C" {
 }
 
 extern "C" fn before_main(_: c_int, _: *mut *mut c_char, environment: *mut *mut c_char) {
+    stack_limit::extend_main_stack();
     #[expect(clippy::disallowed_methods, reason = "the launcher sets this variable, and no program sees it")]
     let Some(starts) = env::var_os(SERVER_VARIABLE) else { return };
     if starts == "1" {
-        restart_without_randomized_addresses();
+        restart_with_fixed_addresses();
     }
     // SAFETY: the C library passes the environment that Linux made, and no thread has started yet.
     unsafe { auxv::replace_vdso(environment) };
@@ -96,18 +96,24 @@ fn later_constructors() -> &'static [Constructor] {
     &all[index(&raw const BEFORE_MAIN) + 1..]
 }
 
-/// Makes the addresses of statics and stacks the same in each run. Containers may refuse this.
-fn restart_without_randomized_addresses() {
-    // SAFETY: this value only asks.
-    let persona = unsafe { libc::personality(0xFFFF_FFFF) };
-    let Ok(persona) = libc::c_ulong::try_from(persona) else { return };
-    // SAFETY: the persona takes effect at the next exec.
-    if unsafe { libc::personality(persona | libc::ADDR_NO_RANDOMIZE as libc::c_ulong) } != -1 {
+/// Makes the addresses of statics, stacks and libraries the same in each run.
+fn restart_with_fixed_addresses() {
+    let has_new_limit = stack_limit::reset();
+    if disable_randomized_addresses() || has_new_limit {
         let error = Command::new("/proc/self/exe").arg(SERVER_ARGUMENT).env(SERVER_VARIABLE, "2").exec();
         eprintln!(
             "samestep-guest: addresses may differ between runs, as this binary cannot restart itself: {error}"
         );
     }
+}
+
+/// Returns whether it has succeeded. Containers may refuse this.
+fn disable_randomized_addresses() -> bool {
+    // SAFETY: this value only asks.
+    let persona = unsafe { libc::personality(0xFFFF_FFFF) };
+    let Ok(persona) = libc::c_ulong::try_from(persona) else { return false };
+    // SAFETY: the persona takes effect at the next exec.
+    unsafe { libc::personality(persona | libc::ADDR_NO_RANDOMIZE as libc::c_ulong) != -1 }
 }
 
 fn serve() {
@@ -118,12 +124,9 @@ fn serve() {
     let _unless_forbidden = set_child_subreaper(Some(getpid()));
     let control = take_standard_input().expect("the launcher must pass the control socket as standard input");
     let mut control = UnixStream::from(control);
-    let answer = match (dispatch::is_supported(), take_table()) {
-        (false, _) => UNSUPPORTED,
-        (true, Ok(())) => SUPPORTED,
-        (true, Err(_)) => CANNOT_MAP_CODE,
-    };
-    if control.write_all(&[answer]).is_err() {
+    let supported = support::check()
+        .and_then(|()| take_table().map_err(|_| "allow the test to map a memory file as code".to_owned()));
+    if writeln!(control, "{}", supported.err().unwrap_or_default()).is_err() {
         return;
     }
     while let Some((request, ends)) = receive(&control) {
