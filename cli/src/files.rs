@@ -70,6 +70,8 @@ impl Files {
     }
 
     pub(crate) fn load(&self) -> Result<Project> {
+        // On an unsupported host, errors of images would hide the real cause.
+        samestep_guest::check_support()?;
         let project = Project::load_all(&self.selection, &self.hidden, &mut note)?;
         for warning in variables::changes(&self.variables, &project) {
             note(&warning);

@@ -38,6 +38,11 @@ pub(crate) fn run(args: &TestArgs) -> Result<u8> {
         args.time.map_or_else(|| counted(runs, "run"), |time| humantime::format_duration(time).to_string());
     note(&format!("{}: searching for {length}, with --seed {master_seed}", project.name()));
     files.overview(&project).iter().for_each(|line| note(line));
+    if !samestep_guest::tracks_dirty_pages() {
+        note(
+            "  note: large mapped files slow this search, because userfaultfd is denied or Linux is older than 6.7",
+        );
+    }
     note("  the run without faults comes first:");
     let search = Search {
         name: project.name().to_owned(),

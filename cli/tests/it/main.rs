@@ -8,6 +8,8 @@ mod export;
 mod failures;
 mod golden;
 mod histories;
+#[cfg(target_os = "linux")]
+mod hosts;
 mod images;
 mod known;
 mod project;

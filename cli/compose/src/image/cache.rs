@@ -124,10 +124,13 @@ impl Staging {
         // Readers must see the final link counts.
         remove(&self.contents())?;
         remove(root)?;
+        #[cfg(target_os = "linux")]
         File::open(&self.0)
             .and_then(|directory| Ok(rustix::fs::syncfs(directory)?))
-            .and_then(|()| fs::rename(self.root(), root))
-            .map_err(Cause::writing(root))
+            .map_err(Cause::writing(root))?;
+        #[cfg(not(target_os = "linux"))]
+        rustix::fs::sync();
+        fs::rename(self.root(), root).map_err(Cause::writing(root))
     }
 
     fn contents(&self) -> PathBuf {
