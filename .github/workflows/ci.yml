@@ -18,7 +18,7 @@ env:
 jobs:
   linux:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 75
     env:
       # A skip is a failure.
       SAMESTEP_REQUIRE: all

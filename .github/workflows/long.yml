@@ -30,7 +30,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy && rustup default stable
-      - run: sudo apt-get update && sudo apt-get install --yes gdb liblmdb-dev
+      - run: sudo apt-get update && sudo apt-get install --yes gdb liblmdb-dev qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross
       # `.ci/run` installs servers and tools with it.
       - uses: mamba-org/setup-micromamba@v2
       - run: mkdir -p programs/target/servers && sudo programs/servers/install-root

@@ -19,7 +19,7 @@ use std::process::ExitCode;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
-use crate::ci::changes::{Changes, READS};
+use crate::ci::changes::{Changes, Include};
 pub(crate) use crate::ci::execute::{RowArgs, TestArgs, run_row, run_test};
 use crate::ci::packages::Package;
 use crate::ci::row::{Job, Mode, Row, is_global};
@@ -33,6 +33,9 @@ pub(crate) struct CiArgs {
     /// Run only the rows that the changes since this commit can affect. Uncommitted and untracked files count
     #[arg(long, value_name = "REV")]
     since: Option<String>,
+    /// Run only the quick tier: the rows that find the most for their time
+    #[arg(long)]
+    quick: bool,
     /// Run only this row. May be repeated
     #[arg(long, value_name = "ROW", value_parser = row_names(), hide_possible_values = true)]
     only: Vec<String>,
@@ -48,8 +51,12 @@ pub(crate) struct CiArgs {
 pub(crate) fn run(args: &CiArgs) -> Result<ExitCode, Box<dyn Error>> {
     let root = root().canonicalize()?;
     let mode = Mode::from_environment()?;
+    if args.quick && mode == Mode::Long {
+        return Err("the long mode has no quick tier: unset SAMESTEP_LONG, or leave out --quick".into());
+    }
     let packages = packages::read(&root)?;
-    let changes = args.since.as_ref().map(|rev| Changes::since(rev, &root, &packages)).transpose()?;
+    let reads = changes::reads(&root)?;
+    let changes = args.since.as_ref().map(|rev| Changes::since(rev, &root, &reads, &packages)).transpose()?;
     let mut jobs = Vec::new();
     let mut left_out: Vec<(&str, Vec<&str>)> = Vec::new();
     for row in ROWS {
@@ -64,7 +71,7 @@ pub(crate) fn run(args: &CiArgs) -> Result<ExitCode, Box<dyn Error>> {
     let mut notes: Vec<String> =
         left_out.iter().map(|(reason, names)| format!("{reason}: {}", names.join(", "))).collect();
     let files = changes.iter().flat_map(|changes| &changes.files);
-    for file in files.filter(|file| root.join(file).exists() && !belongs_to_a_row(file, &packages)) {
+    for file in files.filter(|file| root.join(file).exists() && !belongs_to_a_row(file, &reads, &packages)) {
         notes.push(format!(
             "no row checks {}: add it to one, if you commit it",
             file.to_string_lossy().escape_debug()
@@ -96,18 +103,19 @@ fn choose(
     match row.only_in {
         Some(Mode::Long) if mode == Mode::Default => Err("only with SAMESTEP_LONG=1"),
         Some(Mode::Default) if mode == Mode::Long => Err("part of other rows in the long mode"),
+        _ if args.quick && !row.is_quick => Err("not in the quick tier"),
         _ => row.job(packages, changes).ok_or("not affected by the changes"),
     }
 }
 
 /// Whether a row checks `file`. Rows that run always count only if they name it.
-fn belongs_to_a_row(file: &Path, packages: &[Package]) -> bool {
+fn belongs_to_a_row(file: &Path, reads: &[Include], packages: &[Package]) -> bool {
     let has_package = |package: &Package| {
         let is_its_file =
             file.starts_with(&package.dir) || file == package.workspace.dir().join("Cargo.lock");
         is_its_file && ROWS.iter().any(|row| !row.runs_always && (row.packages)(package))
     };
-    let is_read = READS.iter().any(|(_, path)| file.starts_with(path));
+    let is_read = reads.iter().any(|read| file.starts_with(&read.path));
     is_global(file)
         || is_read
         || ROWS.iter().any(|row| row.has_file(file))
@@ -121,6 +129,7 @@ fn row_names() -> PossibleValuesParser {
 const AFTER_HELP: &str = "\
 Examples:
   .ci/run                        run all rows
+  .ci/run --quick                run the quick tier
   .ci/run --since main           check a branch
   .ci/run --since HEAD --list    show the rows that the uncommitted changes need
   .ci/run --only clippy          repeat one row

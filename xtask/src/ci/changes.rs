@@ -22,7 +22,7 @@ pub(super) struct Changes {
 }
 
 /// A file whose meaning depends on another file, or on all files below a directory.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Include {
     pub(super) by: PathBuf,
     pub(super) path: PathBuf,
@@ -30,7 +30,12 @@ pub(super) struct Include {
 
 impl Changes {
     /// Compares the work tree at `root` with the commit `rev`.
-    pub(super) fn since(rev: &str, root: &Path, packages: &[Package]) -> Result<Self, Box<dyn Error>> {
+    pub(super) fn since(
+        rev: &str,
+        root: &Path,
+        reads: &[Include],
+        packages: &[Package],
+    ) -> Result<Self, Box<dyn Error>> {
         // Without `--no-renames`, the package that a file has left would not count.
         let diff = ["diff", "--name-only", "--relative", "--no-renames", "-z", "--end-of-options", rev, "--"];
         let mut changed = git_paths(root, &diff).map_err(|error| {
@@ -40,7 +45,7 @@ impl Changes {
         let mut files = git_paths(root, &["ls-files", "-z"])?;
         files.extend_from_slice(&untracked);
         changed.extend(untracked);
-        Ok(Self::new(changed, &includes(root, &files), packages))
+        Ok(Self::new(changed, &includes(root, &files, reads), packages))
     }
 
     pub(super) fn new(changed: Vec<PathBuf>, includes: &[Include], packages: &[Package]) -> Self {
@@ -94,10 +99,9 @@ fn closure(mut open: Vec<PathBuf>, next: impl Fn(&PathBuf) -> Vec<PathBuf>) -> B
     reached
 }
 
-/// The symbolic links among `files`, the files that their Rust code includes, and those that tests read.
-pub(super) fn includes(root: &Path, files: &[PathBuf]) -> Vec<Include> {
-    let mut includes: Vec<Include> =
-        READS.iter().map(|(by, path)| Include { by: by.into(), path: path.into() }).collect();
+/// The symbolic links among `files`, the files that their Rust code includes, and `reads`.
+pub(super) fn includes(root: &Path, files: &[PathBuf], reads: &[Include]) -> Vec<Include> {
+    let mut includes = reads.to_vec();
     for file in files {
         let mut add = |path: &Path| includes.push(Include { by: file.clone(), path: resolve(file, path) });
         if let Ok(target) = fs::read_link(root.join(file)) {
@@ -151,14 +155,17 @@ pub(super) fn git_paths(root: &Path, args: &[&str]) -> Result<Vec<PathBuf>, Box<
     Ok(paths.map(|path| PathBuf::from(OsStr::from_bytes(path))).collect())
 }
 
-/// Tests that read files of other packages when they run.
-pub(super) const READS: &[(&str, &str)] = &[
-    ("cli/tests/it/failures.rs", "examples/compose-deposits"),
-    ("cli/tests/it/failures.rs", "examples/compose-orders"),
-    ("cli/tests/it/histories.rs", "examples/compose-histories"),
-    ("cli/tests/it/upgrades.rs", "examples/compose-upgrade"),
-    ("programs/fuzz/fuzz_targets/outbox_files.rs", "crates/outbox/tests/golden"),
-    ("programs/fuzz/fuzz_targets/outbox_files.rs", "programs/outbox/tests/golden"),
-    ("xtask/src/determinism.rs", "determinism.lock"),
-    ("xtask/src/determinism/binaries.rs", "lanes"),
-];
+/// The lines of [`READS`]. That file is not compiled in, because a new line would then affect every row.
+pub(super) fn reads(root: &Path) -> Result<Vec<Include>, String> {
+    let text =
+        fs::read_to_string(root.join(READS)).map_err(|error| format!("cannot read {READS}: {error}"))?;
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let parse = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [by, path] => Ok(Include { by: by.into(), path: path.into() }),
+        _ => Err(format!("{READS} has the line {line:?}: expected two paths")),
+    };
+    lines.map(parse).collect()
+}
+
+/// The list of the code that reads files of other packages when it runs.
+const READS: &str = ".ci/reads";

@@ -26,6 +26,8 @@ pub(super) struct Row {
     /// Whether its `cargo test` builds more packages than it needs, and runs only the tests of the affected ones. With
     /// `--package`, the dependencies would get other features, and be built again.
     pub(super) filters_tests: bool,
+    /// Whether `--quick` runs it. A run without that option has the same row, so both share their builds.
+    pub(super) is_quick: bool,
     pub(super) only_in: Option<Mode>,
     /// The row is skipped if one of these is missing and cannot be installed.
     pub(super) needs: &'static [Tool],

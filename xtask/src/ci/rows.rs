@@ -1,15 +1,17 @@
-//! The table of checks. The rows of a workspace run in this order, so the quick ones come first.
+//! The table of checks. The rows of a workspace run in this order, so the short ones come first.
 
 use crate::ci::packages::{Package, Workspace};
 use crate::ci::row::{Mode, Row};
 use crate::ci::tools::{
-    ACTIONLINT, CHROMIUM, CLIPPY, DENY, GDB, IMAGES, LAST_RELEASE, LMDB, MDBOOK, MIRI, NEXTEST, NIGHTLY,
-    NIGHTLY_SOURCE, ROOTS, RUSTFMT, SEMVER_CHECKS, SERVERS, VALGRIND,
+    ACTIONLINT, ARM64_GCC, ARM64_STD, CHROMIUM, CLIPPY, DENY, GDB, IMAGES, LAST_RELEASE, LMDB, MACOS_STD,
+    MDBOOK, MIRI, NEXTEST, NIGHTLY, NIGHTLY_SOURCE, QEMU_USER, ROOTS, RUSTFMT, SEMVER_CHECKS, SERVERS,
+    VALGRIND, WINDOWS_STD,
 };
 
 pub(super) const ROWS: &[Row] = &[
     Row {
         name: "rustfmt",
+        is_quick: true,
         commands: &[".ci/rustfmt"],
         files: &["*.rs", ".ci/rustfmt", "rustfmt.toml"],
         needs: &[RUSTFMT],
@@ -17,6 +19,7 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         name: "links",
+        is_quick: true,
         commands: &[".ci/links"],
         files: &["*.md", ".ci/links", "docs"],
         runs_always: true,
@@ -24,6 +27,7 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         name: "book",
+        is_quick: true,
         commands: &["mdbook build docs/guide"],
         files: &["docs/guide"],
         runs_always: true,
@@ -88,6 +92,7 @@ pub(super) const ROWS: &[Row] = &[
     // The root workspace.
     Row {
         name: "tidy",
+        is_quick: true,
         commands: &["cargo xtask tidy"],
         files: &["LICENSE-APACHE", "LICENSE-MIT"],
         runs_always: true,
@@ -95,6 +100,7 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         name: "clippy",
+        is_quick: true,
         commands: &[
             "cargo clippy --quiet --workspace --all-features --all-targets -- -D warnings",
             "cargo clippy --quiet --workspace --all-features --test check --test sanitized --test searches --test vm -- -D warnings",
@@ -118,8 +124,35 @@ pub(super) const ROWS: &[Row] = &[
         only_in: Some(Mode::Long),
         ..ROOT_LINT
     },
+    // These three rows check the columns of docs/guide/src/systems.md.
+    Row {
+        name: "windows",
+        is_quick: true,
+        commands: &[
+            ".ci/cross-check x86_64-pc-windows-msvc --workspace --all-features --exclude samestep-lane* \
+            --exclude samestep-lmdb-* --exclude samestep-*outbox --exclude samestep-test-support \
+            --exclude samestep-tokio-providers --exclude samestep-wal --exclude samestep-xtask",
+        ],
+        needs: &[WINDOWS_STD],
+        ..ROOT_CROSS
+    },
+    Row {
+        name: "macos",
+        is_quick: true,
+        commands: &[".ci/cross-check aarch64-apple-darwin --workspace --all-features"],
+        needs: &[MACOS_STD],
+        ..ROOT_CROSS
+    },
+    Row {
+        name: "arm64",
+        is_quick: true,
+        commands: &[".ci/cross-check aarch64-unknown-linux-gnu --workspace --all-features"],
+        needs: &[ARM64_STD],
+        ..ROOT_CROSS
+    },
     Row {
         name: "tests",
+        is_quick: true,
         commands: &["SAMESTEP_MEDIUM=1 cargo test --workspace"],
         filters_tests: true,
         wants: &[CHROMIUM, LMDB, VALGRIND],
@@ -203,6 +236,7 @@ pub(super) const ROWS: &[Row] = &[
     Row { name: "lanes", commands: &["cargo xtask determinism"], ..LANES },
     Row {
         name: "long-lanes",
+        is_quick: true,
         // The row above repeats samples. This one compares every case with the lock file.
         commands: &["SAMESTEP_LONG=1 cargo xtask determinism --iterations 2"],
         only_in: Some(Mode::Default),
@@ -213,6 +247,14 @@ pub(super) const ROWS: &[Row] = &[
         // Unlike `cargo xtask soak`, this uses the build of the rows above.
         commands: &["cargo xtask determinism soak --for 10s"],
         files: &["determinism.seeds"],
+        ..LANES
+    },
+    Row {
+        name: "arm64-lanes",
+        commands: &[".ci/arm64-lanes"],
+        files: &[".ci/arm64-lanes", ".ci/with-target", "determinism.lock"],
+        only_in: Some(Mode::Long),
+        needs: &[ARM64_STD, ARM64_GCC, QEMU_USER],
         ..LANES
     },
     Row {
@@ -248,9 +290,34 @@ pub(super) const ROWS: &[Row] = &[
         ..OUTER_LINT
     },
     Row {
+        name: "cli-elsewhere",
+        // The command runs no node on these platforms, but it must build in order to say so.
+        commands: &[
+            "../.ci/cross-check aarch64-apple-darwin -p samestep-cli",
+            "../.ci/cross-check aarch64-unknown-linux-gnu -p samestep-cli",
+        ],
+        packages: is_cli,
+        files: ROOT_CROSS.files,
+        only_in: Some(Mode::Long),
+        needs: &[ARM64_STD, MACOS_STD],
+        ..OUTER
+    },
+    Row {
+        name: "cli-tests",
+        is_quick: true,
+        // This builds a part of the next row's targets, with the same features.
+        commands: &["cargo test --bin samestep --test it"],
+        packages: is_cli,
+        filters_tests: true,
+        wants: &[CHROMIUM, GDB, SERVERS, ROOTS, IMAGES],
+        ..OUTER
+    },
+    Row {
         name: "outer-tests",
         commands: &["cargo test"],
-        packages: |package| is_outer(package) && package.is_default_member && !package.is_in(NEED_SERVERS),
+        packages: |package| {
+            is_outer(package) && package.is_default_member && !package.is_in(NEED_SERVERS) && !is_cli(package)
+        },
         filters_tests: true,
         wants: &[CHROMIUM, GDB, SERVERS, ROOTS, IMAGES],
         ..OUTER
@@ -342,12 +409,14 @@ const ROW: Row = Row {
     files: &[],
     runs_always: false,
     filters_tests: false,
+    is_quick: false,
     only_in: None,
     needs: &[],
     wants: &[],
 };
 const ROOT: Row = Row { workspace: Some(Workspace::Root), packages: |package| !is_outer(package), ..ROW };
 const ROOT_LINT: Row = Row { files: &["clippy.toml"], needs: &[CLIPPY], ..ROOT };
+const ROOT_CROSS: Row = Row { files: &[".ci/cross-check", ".ci/with-target"], ..ROOT };
 const LANES: Row =
     Row { packages: |package| package.is_in(&["lanes", "xtask"]), files: &["determinism.lock"], ..ROOT };
 const OUTER: Row = Row { workspace: Some(Workspace::Outer), packages: is_outer, ..ROW };
@@ -355,6 +424,10 @@ const OUTER_LINT: Row = Row { files: &["clippy.toml", "programs/clippy.toml"], n
 
 /// The default mode installs only a few of the servers that these packages test.
 const NEED_SERVERS: &[&str] = &["programs/races", "programs/servers"];
+
+fn is_cli(package: &Package) -> bool {
+    package.name == "samestep-cli"
+}
 
 fn is_outer(package: &Package) -> bool {
     package.workspace == Workspace::Outer

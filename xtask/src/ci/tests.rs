@@ -5,18 +5,19 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 
-use crate::ci::belongs_to_a_row;
-use crate::ci::changes::{Changes, Include, READS, git_paths, includes};
+use crate::ci::changes::{Changes, Include, git_paths, includes, reads};
 use crate::ci::execute::expand;
 use crate::ci::packages::{self, Package};
 use crate::ci::queues::skip;
 use crate::ci::row::Mode;
 use crate::ci::rows::ROWS;
+use crate::ci::{CiArgs, belongs_to_a_row, choose};
 use crate::workspace::root;
 
 static PACKAGES: LazyLock<Vec<Package>> =
     LazyLock::new(|| packages::read(&root().canonicalize().unwrap()).unwrap());
-static INCLUDES: LazyLock<Vec<Include>> = LazyLock::new(|| includes(&root(), &FILES));
+static READS: LazyLock<Vec<Include>> = LazyLock::new(|| reads(&root()).unwrap());
+static INCLUDES: LazyLock<Vec<Include>> = LazyLock::new(|| includes(&root(), &FILES, &READS));
 static FILES: LazyLock<Vec<PathBuf>> = LazyLock::new(|| {
     if root().join(".git").exists() {
         return git_paths(&root(), &["ls-files", "-z"]).unwrap();
@@ -31,7 +32,7 @@ static FILES: LazyLock<Vec<PathBuf>> = LazyLock::new(|| {
 
 #[test]
 fn each_file_belongs_to_a_row() {
-    let is_checked = |file: &Path| belongs_to_a_row(file, &PACKAGES);
+    let is_checked = |file: &Path| belongs_to_a_row(file, &READS, &PACKAGES);
     assert!(FILES.iter().any(|file| file == Path::new("README.md")));
     assert!(!is_checked(Path::new("tools/new-script")));
     let orphans: Vec<&PathBuf> = FILES.iter().filter(|file| !is_checked(file)).collect();
@@ -40,9 +41,10 @@ fn each_file_belongs_to_a_row() {
 
 #[test]
 fn the_table_names_only_files_that_exist() {
-    let of_rows = ROWS.iter().flat_map(|row| row.files).filter(|pattern| !pattern.starts_with('*')).copied();
-    for path in of_rows.chain(READS.iter().flat_map(|(by, path)| [*by, *path])) {
-        assert!(root().join(path).exists(), "{path}");
+    let of_rows =
+        ROWS.iter().flat_map(|row| row.files).filter(|pattern| !pattern.starts_with('*')).map(Path::new);
+    for path in of_rows.chain(READS.iter().flat_map(|read| [&*read.by, &*read.path])) {
+        assert!(root().join(path).exists(), "{}", path.display());
     }
     let names: BTreeSet<&str> = ROWS.iter().map(|row| row.name).collect();
     assert_eq!(names.len(), ROWS.len(), "two rows have one name");
@@ -91,16 +93,16 @@ fn a_library_affects_its_dependents_in_both_workspaces() {
     check(
         "crates/wal/src/lib.rs",
         "clippy lanes commands:wal tests:wal tests:outbox outer-tests:stores-program outer-tests:fuzz",
-        "tests:sim tests:emission commands:uring-rt outer-tests:cli own-lanes",
+        "tests:sim tests:emission commands:uring-rt cli-tests own-lanes",
     );
     check(
         "crates/sim/src/lib.rs",
-        "lanes intercept tests:sim outer-tests:cli outer-tests:searches",
+        "lanes intercept tests:sim cli-tests outer-tests:searches",
         "tests:wal tests:guest",
     );
     check(
         "crates/replay-traits/src/lib.rs",
-        "lanes own-lanes tests:wal tests:sim tests:outbox outer-tests:cli",
+        "lanes own-lanes tests:wal tests:sim tests:outbox cli-tests",
         "outer-tests:job-runner",
     );
 }
@@ -113,7 +115,7 @@ fn a_dev_dependency_affects_only_the_tests_that_use_it() {
 #[test]
 fn a_test_affects_only_its_package() {
     check("crates/wal/tests/it/load.rs", "rustfmt tests:wal", "lanes tests:outbox outer-tests");
-    check("cli/compose/tests/deleted.rs", "outer-tests:compose", "outer-tests:cli tests");
+    check("cli/compose/tests/deleted.rs", "outer-tests:compose", "cli-tests tests");
 }
 
 #[test]
@@ -127,7 +129,7 @@ fn an_included_file_affects_the_code_that_includes_it() {
         ("crates/uring-rt/src/sys/wake/spsc.rs", "outer-tests:models"),
         ("crates/wal/tests/support/disk.rs", "outer-tests:fuzz"),
         ("crates/lmdb-replay/tests/data/count-kernel.txt", "lanes"),
-        ("examples/compose-orders/shop.py", "outer-tests:cli"),
+        ("examples/compose-orders/shop.py", "cli-tests"),
     ] {
         check(file, run, "tests:sim");
     }
@@ -140,8 +142,26 @@ fn settings_affect_all_that_they_apply_to() {
         ROWS.iter().filter(|row| row.only_in != Some(Mode::Long)).count()
     );
     check("Cargo.lock", "deny lanes tests", "tests:wal outer-tests");
-    check("programs/Cargo.toml", "deny outer-tests:cli some-servers", "tests");
+    check("programs/Cargo.toml", "deny cli-tests some-servers", "tests");
     check("determinism.lock", "lanes long-lanes tests:xtask", "outer-tests");
+}
+
+#[test]
+fn the_list_of_reads_affects_no_crate() {
+    check(".ci/reads", "tests:xtask", "tests:sim cli-tests outer-tests");
+}
+
+#[test]
+fn the_quick_tier_is_a_part_of_the_default_mode() {
+    let names = |quick| -> BTreeSet<&str> {
+        let args = CiArgs { quick, since: None, only: Vec::new(), except: Vec::new(), list: false };
+        let jobs = ROWS.iter().flat_map(|row| choose(row, &args, Mode::Default, &PACKAGES, None));
+        jobs.map(|job| job.row.name).collect()
+    };
+    let (quick, all) = (names(true), names(false));
+    assert_eq!(quick, ROWS.iter().filter(|row| row.is_quick).map(|row| row.name).collect());
+    assert!(quick.is_subset(&all) && quick != all);
+    assert!(quick.contains("windows") || quick.contains("macos"), "no row compiles sim outside Linux");
 }
 
 #[test]
@@ -158,12 +178,12 @@ fn renamed_edited_and_untracked_files_are_changes() {
     for name in ["edited", "untracked \u{e9}", "ignored"] {
         write(name, "other");
     }
-    let changes = Changes::since("HEAD~", dir.path(), &[]).unwrap();
+    let changes = Changes::since("HEAD~", dir.path(), &[], &[]).unwrap();
     assert_eq!(
         Vec::from_iter(changes.files),
         ["edited", "new", "old", "untracked \u{e9}"].map(PathBuf::from)
     );
-    let error = Changes::since("no-such", dir.path(), &[]).unwrap_err().to_string();
+    let error = Changes::since("no-such", dir.path(), &[], &[]).unwrap_err().to_string();
     assert!(error.starts_with("cannot compare with \"no-such\""), "{error}");
 }
 

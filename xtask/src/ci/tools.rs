@@ -96,10 +96,27 @@ macro_rules! rustup {
     };
 }
 
+macro_rules! rust_target {
+    ($target:literal) => {
+        Tool {
+            name: $target,
+            probe: Some(concat!(".ci/with-target ", $target, " true")),
+            install: concat!(".ci/with-target --install ", $target),
+            bin: None,
+            advice: concat!("rustup target add ", $target),
+        }
+    };
+}
+
+pub(super) const ARM64_GCC: Tool = debian!(
+    "gcc-aarch64-linux-gnu libc6-dev-arm64-cross",
+    "echo '#include <stdio.h>' | aarch64-linux-gnu-gcc -E -"
+);
 pub(super) const CHROMIUM: Tool =
     debian!("chromium", "command -v chromium || command -v chromium-browser || command -v google-chrome");
 pub(super) const GDB: Tool = debian!("gdb", "command -v gdb");
 pub(super) const LMDB: Tool = debian!("liblmdb-dev", "echo '#include <lmdb.h>' | ${CC:-cc} -E -");
+pub(super) const QEMU_USER: Tool = debian!("qemu-user", "command -v qemu-aarch64");
 pub(super) const VALGRIND: Tool = debian!("valgrind", "command -v valgrind");
 
 pub(super) const ACTIONLINT: Tool = conda_forge!("actionlint");
@@ -114,6 +131,10 @@ pub(super) const NIGHTLY_SOURCE: Tool = rustup!(
     "test -f \"$(rustup run nightly rustc --print sysroot)\"/lib/rustlib/src/rust/library/Cargo.lock",
     "rustup component add rust-src --toolchain nightly"
 );
+
+pub(super) const ARM64_STD: Tool = rust_target!("aarch64-unknown-linux-gnu");
+pub(super) const MACOS_STD: Tool = rust_target!("aarch64-apple-darwin");
+pub(super) const WINDOWS_STD: Tool = rust_target!("x86_64-pc-windows-msvc");
 
 // A whole toolchain is not installed unasked.
 pub(super) const NIGHTLY: Tool = Tool {
