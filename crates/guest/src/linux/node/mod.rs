@@ -177,6 +177,8 @@ impl Node {
         let time = self.world.providers.time();
         let mut sleep = pin!(async {
             match deadline {
+                // A turn that only passes on reports takes no time, however often it repeats.
+                Some(deadline) if deadline <= time.now() => {}
                 Some(deadline) => time.sleep_until(deadline).await,
                 None => pending().await,
             }
