@@ -16,10 +16,12 @@ pub(crate) fn on_driver<Fut: Future>(
     std::fs::create_dir(root)?;
     let runtime = match Runtime::builder().driver(driver).build() {
         Ok(runtime) => runtime,
-        Err(error) if driver == DriverChoice::Ring && kernel::io_uring().is_err() => {
-            return Err(LaneError::skipped(error.to_string()));
+        Err(error) => {
+            if driver == DriverChoice::Ring {
+                kernel::io_uring().map_err(|missing| LaneError::skipped(missing.to_string()))?;
+            }
+            return Err(error.into());
         }
-        Err(error) => return Err(error.into()),
     };
     let world = runtime.providers(root, seed)?;
     let output = runtime.block_on(program(world));
