@@ -41,7 +41,7 @@ fn the_counters_show_only_what_has_acted_on_any_number_of_cores() {
     let [one, two] =
         [1, 2].map(|jobs| search(&project, &format!("--runs 40 --jobs {jobs}"), 0, "  crash  power_cut"));
     assert_eq!(one, two);
-    assert_eq!(strategies(&one, "runs"), ["bursts", "dense", "victim"].into());
+    assert_eq!(strategies(&one, "runs"), ["bursts", "dense", "restart", "victim"].into());
     assert_ne!(one["faults"]["a"]["restart"], 0);
     // Partitions were drawn, but there was no message to stop.
     for (service, kind) in [("a", "crash"), ("a", "child_kill"), ("a", "partition"), ("c", "restart")] {

@@ -19,7 +19,7 @@ pub(crate) struct Coverage {
 /// The properties of a system that decide which faults can hurt it.
 #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Seen {
-    /// Whether a server has changed its disk after the setup.
+    /// Whether a server has changed its disk after the setup, beyond modes and times.
     pub(crate) has_disk_changes: bool,
     /// The servers to which a server of another kind has connected.
     pub(crate) dependencies: BTreeSet<NodeId>,

@@ -150,7 +150,7 @@ impl Progress {
     pub(crate) fn disk_call(&mut self, node: NodeId, operation: DiskOperation, now: SimTime) -> Option<Risk> {
         let server = server_mut(&mut self.members, node)?;
         server.has_changed_disk = true;
-        self.seen.has_disk_changes |= !self.is_in_setup;
+        self.seen.has_disk_changes |= !self.is_in_setup && operation != DiskOperation::Other;
         server.has_unsynced_write |= operation == DiskOperation::Write;
         server.syncs_in_flight += u32::from(operation == DiskOperation::Sync);
         self.work.syncs += u64::from(matches!(operation, DiskOperation::Sync | DiskOperation::SyncDir));

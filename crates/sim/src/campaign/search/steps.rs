@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::outlines::{Length, Lengths};
 use crate::kernel::NodeId;
 use crate::kernel::coverage::Step;
-use crate::kernel::trace::DiskOperation::{Open, Remove, Rename, Resize, Sync, SyncDir, Write};
+use crate::kernel::trace::DiskOperation::{Open, Other, Remove, Rename, Resize, Sync, SyncDir, Write};
 use crate::kernel::triggers::DiskCalls;
 use crate::run::outline::quiet_time;
 use crate::run::request::Outcome;
@@ -27,7 +27,7 @@ pub(super) fn plan(without_faults: &Outcome, lengths: &Lengths) -> Vec<PlannedSt
         let total = steps().map(|(_, step)| step.count).sum::<u64>() / cluster.len() as u64;
         let mut planned = BTreeSet::new();
         for (&(node, calls), step) in steps() {
-            let is_plain = calls.has_only(&[Write, Sync]);
+            let is_plain = calls.has_only(&[Write, Sync, Other]);
             if (!is_plain || step.count * RARE_ONE_IN <= total) && planned.insert(calls) {
                 let rank = (
                     is_plain,

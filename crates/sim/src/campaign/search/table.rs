@@ -92,6 +92,13 @@ pub(super) const ROWS: &[Row] = &[
         ..ROW
     },
     Row {
+        strategy: Some(Strategy::Restart),
+        command: [4, 3],
+        lengths: &[Middle, Brief],
+        next: |_, facts, draft| draft.aim_at(facts.clusters(false).chain(facts.clusters(true))),
+        ..ROW
+    },
+    Row {
         strategy: Some(Strategy::RareStep),
         command: [7, 6],
         next: |corpora, _, draft| {

@@ -11,6 +11,7 @@ use super::strategies::child_kill::ChildKill;
 use super::strategies::new_address::NewAddress;
 use super::strategies::pace::{Pace, RECOVERY_MIN};
 use super::strategies::rare_step::RareStep;
+use super::strategies::restart::Restart;
 use super::strategies::sends::Sends;
 use super::strategies::victim::Victim;
 use super::strategy::{Assignment, Strategy};
@@ -53,6 +54,10 @@ impl Chaos {
             Strategy::RareStep => may_crash,
             Strategy::ChildKill => may_crash && parts.is_supervised,
             Strategy::NewAddress => !parts.movable.is_empty(),
+            Strategy::Restart => {
+                self.is_datacenter()
+                    && self.outages().is_some_and(|it| it.families.contains(&FaultFamily::GracefulReboot))
+            }
             // Other entries of the tape select these.
             Strategy::Stalls | Strategy::CrashPoint => false,
         }
@@ -146,6 +151,7 @@ impl Chaos {
                 movable: parts.movable.clone(),
                 kills: self.allows(FaultFamily::Crash) && !self.allows(FaultFamily::GracefulReboot),
             }),
+            Strategy::Restart => Script::Restart(Restart { outages: self.outages()?, target }),
         };
         // No other drawn fault stops or delays a program.
         dense.latency = None;

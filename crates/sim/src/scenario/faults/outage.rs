@@ -182,7 +182,7 @@ impl Outages {
     }
 
     /// Shuts down and boots each server in turn.
-    async fn restart_each(&self, decider: &Decider<'_>, servers: &[usize]) -> Option<()> {
+    pub(super) async fn restart_each(&self, decider: &Decider<'_>, servers: &[usize]) -> Option<()> {
         let cluster = decider.cluster();
         let grace = decider.within(&self.limits.attrition.grace)?;
         let downtime = decider.duration(&self.short_downtime())?;

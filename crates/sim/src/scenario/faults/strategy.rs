@@ -27,6 +27,7 @@ pub(crate) enum Strategy {
     RestartChain = 18,
     ChildKill = 19,
     NewAddress = 20,
+    Restart = 21,
 }
 
 /// The strategy of one run. If the search has not put one on the tape, the seed draws it.
@@ -60,6 +61,7 @@ impl Strategy {
         (Self::RestartChain, "restart-chain"),
         (Self::ChildKill, "child-kill"),
         (Self::NewAddress, "new-address"),
+        (Self::Restart, "restart"),
     ];
 
     /// Whether it makes one thing fail. Its runs have no upgrade and no failure of a disk, which restart other servers.
@@ -72,6 +74,7 @@ impl Strategy {
                 | Self::RareStep
                 | Self::ChildKill
                 | Self::NewAddress
+                | Self::Restart
         )
     }
 

@@ -9,6 +9,7 @@ mod disk_failure;
 pub(super) mod new_address;
 pub(crate) mod pace;
 pub(crate) mod rare_step;
+pub(super) mod restart;
 pub(super) mod sends;
 mod stall_crash;
 pub(super) mod victim;
@@ -23,6 +24,7 @@ use chain::Chain;
 use child_kill::ChildKill;
 use new_address::NewAddress;
 use rare_step::RareStep;
+use restart::Restart;
 use sends::Sends;
 use victim::Victim;
 
@@ -37,6 +39,7 @@ pub(super) enum Script {
     RareStep(RareStep),
     ChildKill(ChildKill),
     NewAddress(NewAddress),
+    Restart(Restart),
 }
 
 impl Script {
@@ -60,6 +63,7 @@ impl Script {
             Self::RareStep(it) => it.run(driver).await,
             Self::ChildKill(it) => it.run(driver).await,
             Self::NewAddress(it) => it.run(driver).await,
+            Self::Restart(it) => it.run(driver).await,
         }
     }
 }
