@@ -99,6 +99,14 @@ pub(super) const ROWS: &[Row] = &[
         ..ROW
     },
     Row {
+        strategy: Some(Strategy::SendKills),
+        applies: |facts| facts.seen.has_connections,
+        command: [3, 3],
+        lengths: &[Middle, Brief],
+        next: |_, facts, draft| draft.aim_at(facts.parts.servers()),
+        ..ROW
+    },
+    Row {
         strategy: Some(Strategy::RareStep),
         command: [7, 6],
         next: |corpora, _, draft| {

@@ -1,4 +1,4 @@
-//! Faults in the middle of a write: a prefix arrives, and then the connection is reset or stalls. Both ends live on.
+//! Faults in the middle of a write: a prefix arrives, and then the connection is reset or stalls, or its sender dies.
 //!
 //! A write has a class: its link, and the magnitude of its size. Each class gets about as many faults. So heartbeats do
 //! not take them all, and the rare messages of a reconnect get some.
@@ -12,7 +12,7 @@ use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::fault_log::effects::Effect;
 use crate::kernel::fault_log::incident::Happened;
 use crate::kernel::time::SimTime;
-use crate::kernel::triggers::class_site;
+use crate::kernel::triggers::{Fired, Source, class_site};
 use crate::kernel::{Kernel, NodeId};
 use crate::net::config::latency::duration_nanos;
 use crate::net::{NetDue, Network};
@@ -27,32 +27,39 @@ pub(crate) struct SendFaults {
     duration: Duration,
     /// The mean number of faults in that time.
     mean: u32,
-    /// The longest stall. `None` if connections are reset instead.
-    stall_max: Option<Duration>,
+    cut: Cut,
     /// The number of writes per class.
     counts: BTreeMap<u64, u64>,
     /// The writing end of each fault so far, with the time until which its connection delivers nothing.
     hits: Vec<(EndId, SimTime)>,
 }
 
+/// The event that follows the prefix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cut {
+    Reset,
+    /// For at most this time.
+    Stall(Duration),
+    /// It hits only the writes of this node. The strategy gets a report, and must kill the node in that instant.
+    Kill(NodeId),
+}
+
 struct Hit {
     /// Number of bytes that arrive in time.
     prefix: usize,
-    stall: Option<Duration>,
+    cut: Cut,
 }
 
 impl SendFaults {
-    pub(crate) const fn new(
-        began_at: SimTime,
-        duration: Duration,
-        mean: u32,
-        stall_max: Option<Duration>,
-    ) -> Self {
-        Self { began_at, duration, mean, stall_max, counts: BTreeMap::new(), hits: Vec::new() }
+    pub(crate) const fn new(began_at: SimTime, duration: Duration, mean: u32, cut: Cut) -> Self {
+        Self { began_at, duration, mean, cut, counts: BTreeMap::new(), hits: Vec::new() }
     }
 
     /// Counts a write of `bytes`, and decides whether it has a fault.
     fn decide<E>(&mut self, kernel: &mut Kernel<E>, [from, to]: [NodeId; 2], bytes: usize) -> Option<Hit> {
+        if matches!(self.cut, Cut::Kill(node) if node != from) {
+            return None;
+        }
         let class = combine(combine(from.0.into(), to.0.into()), bytes.ilog2().into());
         let count = *self.counts.entry(class).and_modify(|count| *count += 1).or_insert(1);
         let elapsed = kernel.now.since_start() - self.began_at.since_start();
@@ -73,10 +80,13 @@ impl SendFaults {
             2 | 3 => 1 + pick(bytes - 1),
             _ => bytes,
         };
-        let stall = self
-            .stall_max
-            .map(|max| Duration::from_millis(STALL_MILLIS[pick(STALL_MILLIS.len())]).min(max).min(left));
-        Some(Hit { prefix, stall })
+        let cut = match self.cut {
+            Cut::Stall(max) => {
+                Cut::Stall(Duration::from_millis(STALL_MILLIS[pick(STALL_MILLIS.len())]).min(max).min(left))
+            }
+            other => other,
+        };
+        Some(Hit { prefix, cut })
     }
 }
 
@@ -89,15 +99,17 @@ impl Network {
         end: EndId,
         bytes: &[u8],
     ) -> bool {
-        let Some(faults) = self.send_faults.as_mut().filter(|it| it.hits.len() < FAULTS_MAX) else {
-            return false;
-        };
+        let Some(faults) = self.send_faults.as_mut() else { return false };
+        // A sender that dies in this instant has not made its further writes.
+        if matches!(faults.cut, Cut::Kill(_)) && faults.hits.contains(&(end, kernel.now)) {
+            return true;
+        }
         let connection = self.connections.get_mut(end.connection).expect("the connection must exist");
         let nodes = [end, end.other()].map(|it| connection.end(it.side).node);
         let is_healthy = connection.ends.iter().all(|it| it.is_owned && it.tcp_state == TcpState::Open)
             && connection.flows.iter().all(|it| !it.is_frozen && !it.is_severed)
             && faults.hits.iter().all(|(it, until)| it.connection != end.connection || *until < kernel.now);
-        if !is_healthy || connection.is_stable || nodes[0] == nodes[1] {
+        if !is_healthy || connection.is_stable || nodes[0] == nodes[1] || faults.hits.len() >= FAULTS_MAX {
             return false;
         }
         let Some(hit) = faults.decide(kernel, nodes, bytes.len()) else { return false };
@@ -113,13 +125,21 @@ impl Network {
             }
         };
         send(kernel, connection, &bytes[..hit.prefix]);
-        // No later segment arrives before this time. A reset comes first, and drops them.
         let delivered_at = connection.flows.iter().map(|flow| flow.last_arrival).fold(kernel.now, Ord::max);
-        let until = delivered_at.after(hit.stall.unwrap_or(2 * RESET_DELAY));
-        connection.flows.iter_mut().for_each(|flow| flow.last_arrival = until);
-        send(kernel, connection, &bytes[hit.prefix..]);
+        let until = match hit.cut {
+            Cut::Reset => delivered_at.after(2 * RESET_DELAY),
+            Cut::Stall(time) => delivered_at.after(time),
+            Cut::Kill(_) => kernel.now,
+        };
         faults.hits.push((end, until));
-        if hit.stall.is_none() {
+        if let Cut::Kill(node) = hit.cut {
+            kernel.report(Fired { source: Source::Send, node, peer: Some(nodes[1]) });
+        } else {
+            // No later segment arrives before this time. A reset comes first, and drops them.
+            connection.flows.iter_mut().for_each(|flow| flow.last_arrival = until);
+            send(kernel, connection, &bytes[hit.prefix..]);
+        }
+        if hit.cut == Cut::Reset {
             let nanos = duration_nanos(delivered_at.since_start() + RESET_DELAY - kernel.now.since_start());
             self.expect_reset(kernel, end, nanos);
             self.expect_reset(kernel, end.other(), nanos);
@@ -130,7 +150,9 @@ impl Network {
 
     /// Lets the connections that stall deliver their bytes now.
     pub(crate) fn end_send_stalls<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
-        let Some(faults) = self.send_faults.as_ref().filter(|it| it.stall_max.is_some()) else { return };
+        let Some(faults) = self.send_faults.as_ref().filter(|it| matches!(it.cut, Cut::Stall(_))) else {
+            return;
+        };
         let now = kernel.now;
         for end in
             faults.hits.iter().filter(|(_, until)| *until > now).flat_map(|(end, _)| [*end, end.other()])
@@ -150,18 +172,22 @@ impl Network {
     fn log_send_fault<E>(&self, kernel: &mut Kernel<E>, nodes: [NodeId; 2], hit: &Hit, bytes: usize) {
         let text = || {
             let [from, to] = nodes.map(|node| &self.interfaces[node].name);
-            let effect = hit
-                .stall
-                .map_or("is reset".to_owned(), |time| format!("stalls for {:.1} s", time.as_secs_f64()));
+            let effect = match hit.cut {
+                Cut::Reset => "their connection is reset".to_owned(),
+                Cut::Stall(time) => format!("their connection stalls for {:.1} s", time.as_secs_f64()),
+                Cut::Kill(_) => format!("{from} dies"),
+            };
             let unit = if bytes == 1 { "byte" } else { "bytes" };
-            format!(
-                "{to} gets {} of {bytes} {unit} from {from}, and then their connection {effect}",
-                hit.prefix
-            )
+            format!("{to} gets {} of {bytes} {unit} from {from}, and then {effect}", hit.prefix)
         };
-        let family = if hit.stall.is_some() { FaultFamily::Clog } else { FaultFamily::RandomClose };
-        kernel.faults.acted(kernel.now, family, Some(nodes[0]), text);
         kernel.incident(Some(nodes[0]), || Happened::Operated(text()));
+        let family = match hit.cut {
+            Cut::Reset => FaultFamily::RandomClose,
+            Cut::Stall(_) => FaultFamily::Clog,
+            // It counts as a crash.
+            Cut::Kill(_) => return,
+        };
+        kernel.faults.acted(kernel.now, family, Some(nodes[0]), text);
         for node in nodes {
             kernel.faults.note_effect(node, Effect::Send);
             kernel.faults.note_effect(node, Effect::Network);

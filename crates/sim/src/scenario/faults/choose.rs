@@ -16,6 +16,7 @@ use super::strategies::sends::Sends;
 use super::strategies::victim::Victim;
 use super::strategy::{Assignment, Strategy};
 use crate::kernel::fault_log::FaultFamily;
+use crate::net::Cut;
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
 use crate::random::setup_sites::{CHAIN, EARLY, STAYS_SLOW};
 use crate::scenario::version::Version;
@@ -52,6 +53,8 @@ impl Chaos {
             }
             Strategy::SendStalls => is_swarm && self.network.is_none() && self.allows(FaultFamily::Clog),
             Strategy::RareStep => may_crash,
+            // The sender dies after a partial write.
+            Strategy::SendKills => may_crash && parts.is_supervised && self.allows(FaultFamily::PartialWrite),
             Strategy::ChildKill => may_crash && parts.is_supervised,
             Strategy::NewAddress => !parts.movable.is_empty(),
             Strategy::Restart => {
@@ -100,6 +103,7 @@ impl Chaos {
         dense: &mut Faults,
     ) -> Option<Script> {
         let Assignment { strategy, target, variant, is_final } = dense.assignment;
+        let server = parts.servers().find(|it| *it == target);
         let script = match strategy {
             Strategy::Plain
             | Strategy::Dense
@@ -134,18 +138,14 @@ impl Chaos {
                 variant,
                 has_long_outages: self.is_datacenter(),
             }),
-            Strategy::SendResets => Script::Sends(Sends { stall_max: None }),
-            Strategy::SendStalls => Script::Sends(Sends {
-                stall_max: Some(if self.is_datacenter() {
-                    self.duration / 4 * 3
-                } else {
-                    Attrition::default().pause_duration.end
-                }),
-            }),
-            Strategy::RareStep => Script::RareStep(RareStep { outages: self.outages()?, target, variant }),
-            Strategy::ChildKill => {
-                Script::ChildKill(ChildKill { target: parts.servers().find(|it| *it == target)? })
+            Strategy::SendResets => Script::Sends(Sends(Cut::Reset)),
+            Strategy::SendStalls if self.is_datacenter() => {
+                Script::Sends(Sends(Cut::Stall(self.duration / 4 * 3)))
             }
+            Strategy::SendStalls => Script::Sends(Sends(Cut::Stall(Attrition::default().pause_duration.end))),
+            Strategy::SendKills => Script::Sends(Sends(Cut::Kill(server?))),
+            Strategy::RareStep => Script::RareStep(RareStep { outages: self.outages()?, target, variant }),
+            Strategy::ChildKill => Script::ChildKill(ChildKill { target: server? }),
             Strategy::NewAddress => Script::NewAddress(NewAddress {
                 target,
                 movable: parts.movable.clone(),

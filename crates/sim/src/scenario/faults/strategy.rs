@@ -28,6 +28,7 @@ pub(crate) enum Strategy {
     ChildKill = 19,
     NewAddress = 20,
     Restart = 21,
+    SendKills = 22,
 }
 
 /// The strategy of one run. If the search has not put one on the tape, the seed draws it.
@@ -62,6 +63,7 @@ impl Strategy {
         (Self::ChildKill, "child-kill"),
         (Self::NewAddress, "new-address"),
         (Self::Restart, "restart"),
+        (Self::SendKills, "send-kills"),
     ];
 
     /// Whether it makes one thing fail. Its runs have no upgrade and no failure of a disk, which restart other servers.
@@ -73,6 +75,7 @@ impl Strategy {
                 | Self::SendStalls
                 | Self::RareStep
                 | Self::ChildKill
+                | Self::SendKills
                 | Self::NewAddress
                 | Self::Restart
         )
