@@ -119,3 +119,25 @@ fn a_large_shared_directory_is_refused() {
     std::fs::File::create(project.path("large")).unwrap().set_len(65 << 20).unwrap();
     project.expect("test", 2, "add `:ro`");
 }
+
+/// The command itself writes the log, and so changes its length between the boots of a server.
+#[test]
+fn a_file_of_a_bind_that_no_program_reads_can_change_during_a_run() {
+    let project = require!(Project::new(
+        "
+services:
+  a: {command: sleep infinity, volumes: [.:/app:ro]}
+  c: {command: sleep 30}
+x-samestep: {clients: [c], date: 2030-01-01}
+"
+    ));
+    let log = std::fs::File::create(project.path("log")).unwrap();
+    let status = project
+        .command("replay 1:setup.2010.0=21,branch.0.0=0 --logs")
+        .stderr(log.try_clone().unwrap())
+        .stdout(log)
+        .status()
+        .unwrap();
+    let log = project.read("log");
+    assert!(status.success() && log.contains("boots again") && !log.contains("warning"), "{log}");
+}

@@ -74,7 +74,7 @@ impl Setup {
         let root = root_directory(settings)?;
         let layer = root.zip(inodes).map(|(root, inodes)| Rc::new(Layer::new(root, inodes, date)));
         if let Some(layer) = &layer
-            && layer.adopt_disk().map_err(RunError::Process)?
+            && layer.adopt_disk(settings.service.is_compose).map_err(RunError::Process)?
         {
             providers.warn(OTHER_ROOT, OTHER_ROOT);
         }

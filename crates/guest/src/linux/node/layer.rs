@@ -41,10 +41,13 @@ impl Layer {
     }
 
     /// Records the root's fingerprint on the disk. Returns whether the disk has so far been the layer of other roots only.
-    pub(crate) fn adopt_disk(&self) -> io::Result<bool> {
+    ///
+    /// A service has no prepared disk. Its root has directories of the machine, in which unrelated files can change
+    /// between two boots. So its record is a constant.
+    pub(crate) fn adopt_disk(&self, is_service: bool) -> io::Result<bool> {
         // The root's `proc` is hidden, so it needs no mark.
         let roots = mark_of(b"proc");
-        let own = roots.join(format!("{:016x}", self.fingerprint()));
+        let own = roots.join(format!("{:016x}", if is_service { 0 } else { self.fingerprint() }));
         let is_foreign = self.disk.metadata(&roots).is_some() && self.disk.metadata(&own).is_none();
         self.disk.preload(&own, Contents::File(&[]), Attributes::default())?;
         Ok(is_foreign)
