@@ -347,11 +347,12 @@ fn a_rust_test_can_add_faults_to_a_project() {
 #[test]
 fn a_rust_test_has_the_verdict_of_the_command() {
     let erratic = "a: {command: sh -c 'mkdir /once || exit 0; exec sleep infinity'}, c: {command: sleep 2}";
+    let dying = "a: {command: sh -c 'sleep 3; exit 5'}, c: {command: sleep 2}";
     let cases = [
         ("a: {command: sleep infinity}", "", 3, "nothing was checked"),
         ("a: {command: sleep infinity}, c: {command: 'true'}", "clients: [c]", 3, "first tenth"),
         (erratic, "clients: [c]", 1, "it keeps running without faults"),
-        (erratic, "clients: [c], known: [keeps running]", 3, "before their checks"),
+        (dying, "clients: [c], faults: none, known: [code 5]", 3, "before their checks"),
         ("c: {command: sh -c 'sleep 2; exit 7'}", "clients: [c], known: [code 7]", 0, "known: "),
     ];
     for (services, settings, code, text) in cases {

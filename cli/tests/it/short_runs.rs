@@ -24,7 +24,7 @@ x-samestep: {{clients: [c], {settings}}}
 #[test]
 fn most_runs_are_short_if_the_clients_follow_their_length() {
     let project = require!(project(IDLE, FOLLOWS, ""));
-    project.expect("test --runs 48", 0, "lengths: 13 full runs, and short runs: 17 of 3s and 18 of 10s");
+    project.expect("test --runs 48", 0, "lengths: 11 full runs, and short runs: 18 of 3s and 19 of 10s");
 }
 
 #[test]

@@ -62,8 +62,9 @@ fn parallel_drivers_overlap_and_their_failure_shrinks() {
 fn power_cuts_spare_the_files_of_commands_by_default() {
     for (settings, code) in [("", 0), ("clients: []", 0), ("crash_templates: true", 1)] {
         let project = require!(Project::new(&format!("{ONE_SERVICE}  duration: 2s\n  {settings}")));
-        project.script("t/singleton_driver_s", "echo kept >/state; sleep 1");
-        project.script("t/eventually_e", "grep kept /state");
+        project.script("t/singleton_driver_s", "echo kept >/state; mkdir /done; sync /done; sleep 1");
+        // A crash can also kill the driver before its write.
+        project.script("t/eventually_e", "test ! -e /done || grep kept /state");
         project.expect(
             "test --runs 6 --shrink 0",
             code,

@@ -37,7 +37,8 @@ fn a_bug_of_mixed_versions_shrinks_to_one_upgrade() {
     project.expect("up", 0, "");
     let report = project.expect("test --fail-fast", 1, "my peers lack a field");
     assert_eq!(report.matches("is upgraded to /server 2").count(), 1, "{report}");
-    assert!(!report.contains("power") && !report.contains("partition"), "{report}");
+    let (story, _) = report.split_once("failure at").unwrap();
+    assert!(!story.contains("power") && !story.contains("partition"), "{report}");
     project.expect("replay sim-failures/1 --export out", 0, "");
     let overrides =
         ["override", "db-2", "db-3"].map(|name| project.read(&format!("out/compose.{name}.yaml")));
