@@ -304,7 +304,6 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         name: "cli-tests",
-        is_quick: true,
         // This builds a part of the next row's targets, with the same features.
         commands: &["cargo test --bin samestep --test it"],
         packages: is_cli,
