@@ -1,5 +1,5 @@
 //! Saved replay lines must keep the hashes of their runs. The systems here are plain tasks, so no hash depends on the
-//! machine's programs or CPU. Never change what they do.
+//! machine's programs or CPU. Never change their behaviour.
 
 use std::error::Error;
 use std::time::Duration;

@@ -227,7 +227,7 @@ impl Programs {
         self.running.entry(id).and_modify(|program| program.is_stop_discarded = true);
     }
 
-    /// Whether `node` runs a program that can notice a request to stop. Another one cannot tell when its grace period began.
+    /// Whether `node` runs a program that can notice a request to stop. To any other, an early kill looks like a late one.
     pub(crate) fn hears_stop(&self, node: NodeId) -> bool {
         self.of_node(node).any(|program| program.grace.is_some() && !program.is_stop_discarded)
     }
