@@ -13,7 +13,8 @@
 //!
 //! # Getting started
 //!
-#![doc = include_str!("../README.md")]
+// Its example opens a pier.
+#![cfg_attr(feature = "vere", doc = include_str!("../README.md"))]
 #![forbid(unsafe_code)]
 
 #[cfg(feature = "cli")]
