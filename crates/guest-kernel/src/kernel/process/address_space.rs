@@ -132,11 +132,32 @@ impl AddressSpace {
     }
 
     /// Number of bytes from `start` on that are mapped with all bits of `protection`, up to `limit`.
-    pub fn accessible(&self, start: u64, limit: u64, protection: i32) -> u64 {
+    ///
+    /// A mapping can be longer than its file. `is_backed` says whether the file has the page at an address.
+    pub fn accessible(
+        &self,
+        start: u64,
+        limit: u64,
+        protection: i32,
+        is_backed: impl Fn(u64) -> bool,
+    ) -> u64 {
         let mut end = start;
         while end - start < limit
             && let Some(region) = self.at(end).filter(|region| region.protection & protection == protection)
         {
+            let mut last = region.end.min(start.saturating_add(limit)) - 1;
+            let is_file = region.source.as_ref().is_some_and(|source| !source.name.starts_with(b"["));
+            if is_file && protection != libc::PROT_NONE && !is_backed(last) {
+                while end < last {
+                    let middle = end.midpoint(last);
+                    if is_backed(middle) {
+                        end = middle + 1;
+                    } else {
+                        last = middle;
+                    }
+                }
+                break;
+            }
             end = region.end;
         }
         limit.min(end - start)
@@ -280,9 +301,9 @@ mod tests {
         let (mut space, start) = (AddressSpace::default(), MAPPINGS.start);
         space.insert(start..start + 4 * PAGE, PROT_READ, None);
         space.protect(&(start + 2 * PAGE..start + 3 * PAGE), PROT_NONE);
-        assert_eq!(space.accessible(start + 1, u64::MAX, PROT_READ), 2 * PAGE - 1);
-        assert_eq!(space.accessible(start + 1, u64::MAX, PROT_NONE), 4 * PAGE - 1);
-        assert_eq!(space.accessible(start - 1, u64::MAX, PROT_NONE), 0);
+        assert_eq!(space.accessible(start + 1, u64::MAX, PROT_READ, |_| true), 2 * PAGE - 1);
+        assert_eq!(space.accessible(start + 1, u64::MAX, PROT_NONE, |_| true), 4 * PAGE - 1);
+        assert_eq!(space.accessible(start - 1, u64::MAX, PROT_NONE, |_| true), 0);
         space.protect(&(start..start + 4 * PAGE), PROT_READ);
         assert_eq!(space.regions().count(), 1, "equal neighbours are joined");
     }

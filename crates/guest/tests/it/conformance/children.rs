@@ -17,7 +17,7 @@ use super::processes::{fork, status};
 use super::{Report, conformance, settle};
 use crate::raw::{Register, call, fd, owned, poke};
 
-conformance!(executables only: stops, stops_of_a_terminal, pidfds, peer_credentials, cpu_timers, exec_by_descriptor, mapped_stores);
+conformance!(executables only: stops, stops_of_a_terminal, pidfds, peer_credentials, cpu_timers, exec_by_descriptor, mapped_stores, short_mapped_file);
 
 fn change(child: i64, options: i32) -> io::Result<Option<i32>> {
     let mut status = 0;
@@ -159,4 +159,17 @@ fn exec_by_descriptor(report: &mut Report, _: &Path) {
             fork(|| call!(SYS_execveat, fd(&file), name, &arguments, &[0_u64], flags).unwrap_or_else(errno));
         report.add(&format!("{path} {name:?} {flags}"), status(child));
     }
+}
+
+/// A read of the pages beyond the end of a mapped file raises SIGBUS, but no system call does.
+fn short_mapped_file(report: &mut Report, _: &Path) {
+    let file = crate::raw::file_with("short", &[b'a'; 4096]);
+    let start =
+        call!(SYS_mmap, 0, 1 << 30, libc::PROT_READ | libc::PROT_WRITE, libc::MAP_SHARED, fd(&file), 0)
+            .unwrap();
+    let (_reader, writer) = io::pipe().unwrap();
+    report.add("within the file", call!(SYS_write, fd(&writer), start + 4090, 6));
+    report.add("a buffer beyond it", call!(SYS_write, fd(&writer), start + 4096, 6));
+    report.add("a result beyond it", call!(SYS_uname, start + 8192));
+    report.add("a path without an end", call!(SYS_chdir, start + 4090));
 }

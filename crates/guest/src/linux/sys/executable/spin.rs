@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
-use std::{io, ptr, slice};
+use std::{io, ptr};
 
 use iced_x86::{Decoder, DecoderOptions, InstructionInfoFactory, Mnemonic, OpAccess, Register};
 use rustix::time::{ClockId, clock_gettime};
@@ -161,7 +161,7 @@ impl Search {
         let (mut hasher, registers) = (DefaultHasher::new(), &context.user.registers);
         (registers.general(), registers.get(libc::REG_EFL) & STATUS_FLAGS).hash(&mut hasher);
         context.vectors().get(VECTORS).hash(&mut hasher);
-        self.written.iter().for_each(|&(address, length)| bytes(address, length).hash(&mut hasher));
+        self.written.iter().for_each(|&(address, length)| memory::read(address, length).hash(&mut hasher));
         hasher.finish()
     }
 
@@ -177,7 +177,7 @@ impl Search {
     fn look_ahead(&mut self, context: &Context) -> Option<()> {
         let registers = &context.user.registers;
         let at = registers.get(libc::REG_RIP);
-        let instruction = Decoder::with_ip(64, bytes(at, 15), at, DecoderOptions::NONE).decode();
+        let instruction = Decoder::with_ip(64, &memory::read(at, 15), at, DecoderOptions::NONE).decode();
         // These would show the trap flag to the program.
         if matches!(
             instruction.mnemonic(),
@@ -264,15 +264,6 @@ fn take_search() -> Option<Box<Search>> {
     let search = SEARCH.replace(ptr::null_mut());
     // SAFETY: `continue_search` has made the pointer, and it was the only one.
     (!search.is_null()).then(|| unsafe { Box::from_raw(search) })
-}
-
-/// The readable bytes of a range of the program's memory.
-fn bytes<'a>(address: u64, length: usize) -> &'a [u8] {
-    match memory::accessible(address, length, libc::PROT_READ) {
-        0 => &[],
-        // SAFETY: the bytes are readable, and the program does not run.
-        length => unsafe { slice::from_raw_parts(ptr::with_exposed_provenance(address as usize), length) },
-    }
 }
 
 const TICK: Duration = Duration::from_millis(4);

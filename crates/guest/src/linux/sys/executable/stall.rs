@@ -1,7 +1,5 @@
 //! The fault at a code site: its thread stalls, or its process is killed.
 
-use std::io::{self, Read};
-use std::os::fd::AsRawFd;
 use std::ptr;
 use std::time::Duration;
 
@@ -40,9 +38,9 @@ pub(super) fn decide(access: &Access, operand: u64) -> Option<Position> {
     };
     // A lock looks the same after another thread has held it, but the data beside it often differs.
     let length = if access.kind == AccessKind::Synchronize { GUARDED_BYTES } else { access.length.into() };
-    let before = read(operand, length);
+    let before = memory::read(operand, length);
     sleep(access.site, time);
-    if read(operand, length) == before {
+    if memory::read(operand, length) == before {
         return Some(Position::BeforeInstruction);
     }
     process::report(Report::Site(SiteReport::Race(access.site)));
@@ -68,17 +66,6 @@ pub(super) fn end_if_blocking() {
     if !stalls.is_empty() {
         process::end_stuck();
     }
-}
-
-/// The bytes at an address, or none. Linux copies them, because a page beyond the end of its file would raise SIGBUS.
-fn read(address: u64, length: usize) -> Vec<u8> {
-    let (mut reader, writer) = io::pipe().expect("the machine must have descriptors for a pipe");
-    // SAFETY: Linux checks the address, and the pipe has space for any operand.
-    let count =
-        unsafe { libc::write(writer.as_raw_fd(), ptr::with_exposed_provenance(address as usize), length) };
-    let mut bytes = vec![0; usize::try_from(count).unwrap_or(0)];
-    reader.read_exact(&mut bytes).expect("a pipe must return the written bytes");
-    bytes
 }
 
 /// A thread that has lost its CPU does not get it back by a signal.

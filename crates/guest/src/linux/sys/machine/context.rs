@@ -106,11 +106,7 @@ pub(in crate::linux::sys) fn copy_stack() -> Stack {
     let start = (stack_pointer..).step_by(16).take(STACK_BYTES_MAX / 16).find(is_readable);
     let mut bytes = vec![0; start.map_or(0, |start| (start - stack_pointer) as usize)];
     if let Some(start) = start {
-        let length = memory::accessible(start, STACK_BYTES_MAX, libc::PROT_READ);
-        // SAFETY: the memory is readable.
-        bytes.extend(unsafe {
-            slice::from_raw_parts(ptr::with_exposed_provenance::<u8>(start as usize), length)
-        });
+        bytes.extend(memory::read(start, STACK_BYTES_MAX));
     }
     let code = memory::with(|space| {
         let executable = space.regions().filter(|(_, region)| region.protection & libc::PROT_EXEC != 0);

@@ -71,11 +71,29 @@ pub(in crate::linux::sys) fn with<R>(f: impl FnOnce(&mut AddressSpace) -> R) -> 
 #[inline]
 pub(in crate::linux::sys) fn accessible(address: u64, limit: usize, protection: i32) -> usize {
     if is_managed() {
-        with(|space| space.accessible(address, limit as u64, protection)) as usize
+        with(|space| space.accessible(address, limit as u64, protection, is_backed)) as usize
     } else if address == 0 {
         0
     } else {
         limit
+    }
+}
+
+/// Asks Linux, because a read of a page beyond the end of its file would raise SIGBUS.
+fn is_backed(address: u64) -> bool {
+    // SAFETY: Linux reads the mask, and then refuses the operation.
+    unsafe { forward_to_host(libc::SYS_rt_sigprocmask, &[u64::MAX, address & !7, 0, 8]) != Err(libc::EFAULT) }
+}
+
+/// A copy of an executable's readable bytes at `address`, up to `limit`.
+pub(in crate::linux::sys) fn read(address: u64, limit: usize) -> Vec<u8> {
+    match accessible(address, limit, libc::PROT_READ) {
+        0 => Vec::new(),
+        // SAFETY: the bytes are readable, and the program does not run.
+        length => {
+            unsafe { std::slice::from_raw_parts(ptr::with_exposed_provenance(address as usize), length) }
+                .to_vec()
+        }
     }
 }
 
