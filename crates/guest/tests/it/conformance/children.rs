@@ -17,7 +17,7 @@ use super::processes::{fork, status};
 use super::{Report, conformance, settle};
 use crate::raw::{Register, call, fd, owned, poke};
 
-conformance!(executables only: stops, stops_of_a_terminal, pidfds, peer_credentials, cpu_timers, exec_by_descriptor, mapped_stores, short_mapped_file);
+conformance!(executables only: stops, stops_of_a_terminal, pidfds, peer_credentials, cpu_timers, exec_by_descriptor, mapped_stores, short_mapped_file, zombie);
 
 fn change(child: i64, options: i32) -> io::Result<Option<i32>> {
     let mut status = 0;
@@ -172,4 +172,11 @@ fn short_mapped_file(report: &mut Report, _: &Path) {
     report.add("a buffer beyond it", call!(SYS_write, fd(&writer), start + 4096, 6));
     report.add("a result beyond it", call!(SYS_uname, start + 8192));
     report.add("a path without an end", call!(SYS_chdir, start + 4090));
+}
+
+fn zombie(report: &mut Report, _: &Path) {
+    let child = fork(|| 0);
+    call!(SYS_waitid, libc::P_PID, child, 0, WEXITED | libc::WNOWAIT, 0).unwrap();
+    report.add("command line", fs::read(format!("/proc/{child}/cmdline")));
+    report.add("status", status(child));
 }
