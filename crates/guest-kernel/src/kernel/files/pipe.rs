@@ -67,6 +67,18 @@ impl Files {
         Ok(self.pipes[&end.inode].capacity.unwrap_or(PIPE_BYTES))
     }
 
+    /// Undoes the read of these bytes from a pipe.
+    pub fn return_to_pipe(&mut self, id: FileId, bytes: &[u8]) {
+        if bytes.is_empty() {
+            return;
+        }
+        let pipe = self.pipe_of(id);
+        bytes.iter().rev().for_each(|byte| pipe.bytes.push_front(*byte));
+        // A writer may have used the space meanwhile.
+        pipe.capacity = Some(pipe.capacity.unwrap_or(PIPE_BYTES).max(pipe.bytes.len()));
+        pipe.readers.clone().into_iter().for_each(|reader| self.touch(reader));
+    }
+
     /// Returns the new capacity, which is a power of two and at least a page.
     pub fn set_pipe_capacity(&mut self, id: FileId, bytes: usize) -> Result<usize, Errno> {
         self.pipe_capacity(id)?;

@@ -10,7 +10,7 @@ use super::sockets::connection;
 use super::{Report, conformance};
 use crate::raw::{call, fd, file_with};
 
-conformance!(splices, copies, holes);
+conformance!(splices, blocked_splice, copies, holes);
 
 fn text(path: &str) -> io::Result<String> {
     fs::read_to_string(path)
@@ -68,6 +68,22 @@ fn copies(report: &mut Report, _: &Path) {
     report.add("a file to append", call!(SYS_sendfile, fd(&appending), fd(&source), 0, 1));
     report.add("to a socket", call!(SYS_copy_file_range, fd(&source), 0, fd(&connection().0), 0, 1));
     report.add("fs::copy", fs::copy("source", "third").and_then(|_| text("third")));
+}
+
+fn blocked_splice(report: &mut Report, _: &Path) {
+    let ((mut source, mut input), (mut output, mut target)) = (io::pipe().unwrap(), io::pipe().unwrap());
+    let capacity = call!(SYS_fcntl, fd(&target), libc::F_GETPIPE_SZ).unwrap();
+    let mut filler = vec![0; capacity.try_into().unwrap()];
+    target.write_all(&filler).unwrap();
+    input.write_all(b"abcdef").unwrap();
+    let copy = source.try_clone().unwrap();
+    let splice = std::thread::spawn(move || call!(SYS_splice, fd(&copy), 0, fd(&target), 0, 6, 0));
+    super::settle();
+    let mut first = [0; 4];
+    report.add("read", source.read_exact(&mut first).map(|()| first));
+    output.read_exact(&mut filler).unwrap();
+    report.add("spliced", splice.join().unwrap());
+    report.add("its bytes", io::read_to_string(output));
 }
 
 fn holes(report: &mut Report, _: &Path) {

@@ -1,13 +1,13 @@
 //! Calls that move bytes from one descriptor to another.
 //!
-//! Each looks at the bytes of its source, writes them, and only then removes those that were written.
+//! Each removes from its source only the bytes that it has written. No other reader gets those, even if the write waits.
 
 use super::{Class, classify, read_device, write_from};
 use crate::linux::kernel::{FileId, ready};
 use crate::linux::process::with_files;
 use crate::linux::sys::calls::arguments::{Data, Fd, Flags, Ptr, TRANSFER_BYTES_MAX};
 use crate::linux::sys::calls::fs::contents;
-use crate::linux::sys::calls::waiting::{holding, receive};
+use crate::linux::sys::calls::waiting::{holding, receive, send};
 use crate::linux::wire::{Errno, FileType, Stat};
 
 /// One side of a transfer.
@@ -82,15 +82,19 @@ pub(crate) fn copy_file_range(
 /// `is_nonblocking` applies only to pipes. Between two files, the transfer ends early only at the end of the source.
 fn transfer(source: &End, target: &End, length: usize, is_nonblocking: bool) -> Result<usize, Errno> {
     let move_chunk = |length: usize| {
-        let capacity = if target.is_pipe() { target.free_space(is_nonblocking)? } else { CHUNK_BYTES };
-        let bytes = source.peek(length.min(capacity), is_nonblocking)?;
-        if bytes.is_empty() {
-            return Ok(0);
+        loop {
+            let capacity = if target.is_pipe() { target.free_space(is_nonblocking)? } else { CHUNK_BYTES };
+            let bytes = source.peek(length.min(capacity), is_nonblocking)?;
+            let moved = match (&source.class, &target.class) {
+                _ if bytes.is_empty() => Ok(0),
+                (Class::Stream, Class::Stream) => between_streams(source, target, &bytes),
+                (Class::Stream, _) => from_pipe(source, target, bytes),
+                _ => target.write(&bytes).and_then(|count| source.advance(count).map(|()| count)),
+            };
+            if moved != Err(TAKEN) {
+                return moved;
+            }
         }
-        let offset = target.offset.read_optional()?;
-        let count = write_from(target.fd, Data::Kernel(&bytes), offset, 0)?;
-        target.offset.write_optional(offset.unwrap_or(0) + (count as u64).cast_signed())?;
-        source.consume(count).map(|()| count)
     };
     let repeats = !matches!(source.class, Class::Stream) && !matches!(target.class, Class::Stream);
     let length = length.min(TRANSFER_BYTES_MAX);
@@ -106,6 +110,23 @@ fn transfer(source: &End, target: &End, length: usize, is_nonblocking: bool) -> 
         Ok(total)
     };
     holding(source.file, || holding(target.file, move_all))
+}
+
+/// Moves at most as many bytes as were `seen`. Each part is read and written in one step.
+fn between_streams(source: &End, target: &End, seen: &[u8]) -> Result<usize, Errno> {
+    send(target.file, Flags::default(), &Data::Kernel(seen).gather()?, |files, rest| {
+        let mut bytes = files.peek(source.file, rest.len()).ok().filter(|it| !it.is_empty()).ok_or(TAKEN)?;
+        let count = files.write(target.file, &bytes)?;
+        files.read(source.file, &mut bytes[..count])
+    })
+}
+
+/// Other threads run during a write to a file, so the bytes leave the pipe first.
+fn from_pipe(source: &End, target: &End, mut bytes: Vec<u8>) -> Result<usize, Errno> {
+    let count = with_files(|files| files.read(source.file, &mut bytes)).map_err(|_| TAKEN)?;
+    let written = target.write(&bytes[..count]);
+    with_files(|files| files.return_to_pipe(source.file, &bytes[written.unwrap_or(0)..count]));
+    written
 }
 
 impl End {
@@ -175,20 +196,23 @@ impl End {
         }
     }
 
-    fn consume(&self, count: usize) -> Result<(), Errno> {
+    fn write(&self, bytes: &[u8]) -> Result<usize, Errno> {
+        let offset = self.offset.read_optional()?;
+        let count = write_from(self.fd, Data::Kernel(bytes), offset, 0)?;
+        self.offset.write_optional(offset.unwrap_or(0) + (count as u64).cast_signed()).map(|()| count)
+    }
+
+    fn advance(&self, count: usize) -> Result<(), Errno> {
         match (&self.class, self.offset.read_optional()?) {
             (Class::Named, Some(offset)) => self.offset.write(offset + (count as u64).cast_signed()),
             (Class::Named, None) => {
                 contents::seek(self.file, (count as u64).cast_signed(), libc::SEEK_CUR).map(drop)
             }
-            (Class::Device(_), _) => Ok(()),
-            (Class::Stream | Class::Signals(_), _) => {
-                // It fails only if another thread has read the bytes meanwhile.
-                let _count = with_files(|files| files.read(self.file, &mut vec![0; count]));
-                Ok(())
-            }
+            _ => Ok(()),
         }
     }
 }
 
+/// Another thread has read the bytes of the source meanwhile. No write has this error.
+const TAKEN: Errno = libc::ENODATA;
 const CHUNK_BYTES: usize = 256 << 10;
