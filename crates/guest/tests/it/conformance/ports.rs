@@ -16,6 +16,7 @@ use crate::raw::{Register, call, fd, input, output, owned};
 
 conformance!(
     shared_ports,
+    overlapping_addresses,
     occupied_ports,
     tables,
     backlog,
@@ -41,6 +42,28 @@ fn address(socket: impl AsFd) -> SocketAddr {
 fn option(socket: &OwnedFd, level: i32, name: i32) -> io::Result<i32> {
     let mut value = 0;
     call!(SYS_getsockopt, fd(socket), level, name, &mut value, &mut 4_u32).map(|_| value)
+}
+
+fn overlapping_addresses(report: &mut Report, _: &Path) {
+    let listen = |ip: [u8; 4], port, shares| -> io::Result<TcpListener> {
+        let socket = tcp();
+        sockopt::set_socket_reuseport(&socket, shares)?;
+        net::bind(&socket, &SocketAddr::from((ip, port)))?;
+        net::listen(&socket, 8)?;
+        Ok(socket.into())
+    };
+    let first = listen([127, 0, 0, 1], 0, true).unwrap();
+    let port = address(&first).port();
+    report.add("without the option", listen([0; 4], port, false).map(drop));
+    let [all, second] = [[0; 4], [127, 0, 0, 2]].map(|ip| listen(ip, port, true).unwrap());
+    let connect = |last| TcpStream::connect(SocketAddr::from(([127, 0, 0, last], port)));
+    for (last, listener) in [(1, &first), (2, &second), (3, &all)] {
+        let _client = connect(last).unwrap();
+        report.fact("reached", (address(listener).ip(), address(listener.accept().unwrap().0).ip()));
+    }
+    drop(all);
+    report.add("a closed address", connect(3).map(drop));
+    report.add("an open address", connect(1).map(drop));
 }
 
 fn shared_ports(report: &mut Report, _: &Path) {

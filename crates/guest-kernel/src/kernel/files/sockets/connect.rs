@@ -123,7 +123,9 @@ impl Files {
             let bound =
                 bound.unwrap_or_else(|| (Ipv4Addr::UNSPECIFIED, self.network.ports.next_ephemeral()).into());
             let source = SocketAddr::new(self.network.source(bound.ip(), target.ip()), bound.port());
-            match self.choose_socket(target_port, source, |state| matches!(state, State::Listening(_))) {
+            match self
+                .choose_socket(target_port, source, target.ip(), |state| matches!(state, State::Listening(_)))
+            {
                 Some(listener) => {
                     self.existing_socket(id).local = Some(Address::Internet(source));
                     self.connect_local(id, listener, Address::Internet(target));
@@ -162,7 +164,9 @@ impl Files {
 
     /// Takes a connection that the node has accepted at a port.
     pub(super) fn accept_remote(&mut self, port: Handle, handle: Handle, ends: Ends) {
-        match self.choose_socket(port, ends.peer, |state| matches!(state, State::Listening(_))) {
+        match self
+            .choose_socket(port, ends.peer, ends.local.ip(), |state| matches!(state, State::Listening(_)))
+        {
             Some(listener) => {
                 let accepted = self.add_arrival(listener);
                 self.requests.set_owner(handle, Owner::File(accepted));

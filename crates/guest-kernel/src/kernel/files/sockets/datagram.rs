@@ -171,9 +171,11 @@ impl Files {
         bytes: Vec<u8>,
     ) -> bool {
         let peer = |state: &State| if let State::Datagrams(own) = state { own.peer_address() } else { None };
-        let connected =
-            self.choose_socket(port, source, |state| peer(state) == Some(Address::Internet(source)));
-        let Some(id) = connected.or_else(|| self.choose_socket(port, source, |state| peer(state).is_none()))
+        let connected = self.choose_socket(port, source, header.target, |state| {
+            peer(state) == Some(Address::Internet(source))
+        });
+        let Some(id) = connected
+            .or_else(|| self.choose_socket(port, source, header.target, |state| peer(state).is_none()))
         else {
             return false;
         };

@@ -1,4 +1,5 @@
-//! Bound ports. Each has one socket at the node, which the sockets with `SO_REUSEPORT` share.
+//! Bound ports. Each has one socket at the node, which the sockets with `SO_REUSEPORT` share. If their
+//! addresses overlap, the port has the widest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -25,6 +26,8 @@ struct Port {
     /// Whether this port on `[::]` takes IPv4 too.
     is_dual: bool,
     is_shared: bool,
+    /// Whether a socket has had a narrower address than the port.
+    is_mixed: bool,
     /// Whether the program chose the number.
     is_fixed: bool,
     sockets: Vec<FileId>,
@@ -85,6 +88,7 @@ impl Files {
             is_stream: socket.is_stream(),
             is_dual: address.is_ipv6() && address.ip().is_unspecified() && allows_v4,
             is_shared: socket.options.shares_port(),
+            is_mixed: false,
             is_fixed: address.port() != 0,
             sockets: vec![id],
             request: None,
@@ -96,17 +100,34 @@ impl Files {
         }
         let overlaps =
             |(_, other): &(Handle, &Port)| other.covers(address.ip()) || port.covers(other.address.ip());
-        let taken = self.network.ports.numbered(address.port(), port.is_stream).find(overlaps);
-        if let Some((handle, other)) = taken {
-            if !port.is_shared || !other.is_shared || other.address != address {
-                return Err(libc::EADDRINUSE);
-            }
+        let taken: Vec<_> =
+            self.network.ports.numbered(address.port(), port.is_stream).filter(overlaps).collect();
+        if taken.iter().any(|(_, other)| !port.is_shared || !other.is_shared) {
+            return Err(libc::EADDRINUSE);
+        }
+        if let [(handle, other)] = taken[..]
+            && other.covers(address.ip())
+            && (other.is_dual || !port.is_dual)
+        {
+            let is_narrower = other.address != address || other.is_dual != port.is_dual;
             // A bind in flight still has to give this socket its address, or its error.
-            let is_bound = !self.needs_port(other.sockets[0]);
-            self.network.ports.get(handle).sockets.push(id);
+            let is_bound = is_narrower || !self.needs_port(other.sockets[0]);
+            let shared = self.network.ports.get(handle);
+            shared.sockets.push(id);
+            shared.is_mixed |= is_narrower;
             let socket = self.existing_socket(id);
             (socket.port, socket.local) = (Some(handle), is_bound.then_some(Address::Internet(address)));
             return Ok(());
+        }
+        let narrower: Vec<_> =
+            taken.iter().map(|(handle, it)| (*handle, it.address, it.sockets.clone())).collect();
+        port.is_mixed = !narrower.is_empty();
+        for (handle, address, sockets) in narrower {
+            for socket in sockets {
+                self.existing_socket(socket).local.get_or_insert(Address::Internet(address));
+                self.leave_port(handle, socket);
+                port.sockets.push(socket);
+            }
         }
         let is_published = address.ip().is_loopback() && self.network.published.contains(&address.port());
         let v4 = port.is_dual.then_some(Ipv4Addr::UNSPECIFIED.into());
@@ -123,21 +144,37 @@ impl Files {
         if port.is_fixed {
             self.network.ports.by_number.insert((address.port(), handle));
         }
+        for socket in &port.sockets {
+            self.existing_socket(*socket).port = Some(handle);
+        }
         self.network.ports.all.insert(handle, port);
-        self.existing_socket(id).port = Some(handle);
         Ok(())
     }
 
-    /// The socket of a port that takes the traffic from `source`, of those for which `takes` holds.
+    /// The socket of a port that takes the traffic from `source` to `target`, of those for which `takes` holds.
     pub(super) fn choose_socket(
         &self,
         port: Handle,
         source: SocketAddr,
+        target: IpAddr,
         takes: impl Fn(&State) -> bool,
     ) -> Option<FileId> {
-        let sockets = self.network.ports.all[&port].sockets.iter().copied();
-        let mut willing =
-            sockets.filter(|id| self.find_socket(*id).is_some_and(|socket| takes(&socket.state)));
+        let port = &self.network.ports.all[&port];
+        // As on Linux, the narrowest address that covers the target wins.
+        let width = |id: &FileId| {
+            let socket = self.find_socket(*id).filter(|socket| takes(&socket.state))?;
+            if !port.is_mixed {
+                return Some(0);
+            }
+            match socket.internet_address()?.ip() {
+                own if own == target => Some(0),
+                own if !own.is_unspecified() => None,
+                own if own.is_ipv4() == target.is_ipv4() => Some(1),
+                own => (own.is_ipv6() && !socket.options.is_v6_only()).then_some(2),
+            }
+        };
+        let narrowest = port.sockets.iter().filter_map(width).min()?;
+        let mut willing = port.sockets.iter().copied().filter(|id| width(id) == Some(narrowest));
         let index = usize::from(source.port()).checked_rem(willing.clone().count())?;
         willing.nth(index)
     }
@@ -217,7 +254,7 @@ impl Files {
         for id in self.network.ports.get(handle).sockets.clone() {
             let socket = self.existing_socket(id);
             match result {
-                Ok(address) => socket.local = Some(Address::Internet(address)),
+                Ok(address) => _ = socket.local.get_or_insert(Address::Internet(address)),
                 Err(error) => {
                     (socket.port, socket.error) = (None, Some(error));
                     self.leave_port(handle, id);
