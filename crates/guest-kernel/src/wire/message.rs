@@ -275,6 +275,8 @@ pub enum Report {
     },
     /// Process 1 has no handler for this signal of the test, so Linux discards it.
     Discarded(u8),
+    /// A process has made memory executable.
+    GeneratedCode,
     /// The ids of [`Kernel::children`](crate::kernel::Kernel::children), after they have changed.
     Children(Vec<u32>),
     /// The process that [`Reply::Kill`] has ended, with the name of its executable.

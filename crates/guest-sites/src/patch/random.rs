@@ -1,7 +1,7 @@
-//! The instructions `rdrand` and `rdseed` in any executable or library.
+//! The instructions `rdrand`, `rdseed` and `cpuid` in any executable or library.
 //!
-//! A new second byte turns each into `ud1` with the same operand. That instruction traps and describes itself, so these
-//! sites need no table.
+//! A new second byte turns each into an undefined instruction with the same operand. That traps and describes itself,
+//! so these sites need no table.
 
 use iced_x86::{Decoder, DecoderOptions, Instruction, Mnemonic, RflagsBits};
 use object::read::elf::ElfFile64;
@@ -13,23 +13,38 @@ use super::sys::{Pair, find_pair};
 /// The findings about one file.
 #[derive(Debug, Default)]
 pub struct RandomSites {
-    /// The offsets in the file of the bytes that become [`UD1`].
+    /// The sorted offsets in the file of the bytes to [patch](patched).
     pub offsets: Vec<u64>,
-    /// Whether the file may have such an instruction that cannot be patched safely.
+    /// Whether the file may have an `rdrand` or `rdseed` that cannot be patched safely.
     pub has_others: bool,
 }
 
 /// The second byte of `ud1`.
-pub const UD1: u8 = 0xB9;
+const UD1: u8 = 0xB9;
+pub const CPUID: [u8; 2] = [0x0F, 0xA2];
+pub const PATCHED_CPUID: [u8; 2] = [0x0F, 0x04];
+
+/// The replacement for the byte at one of the [offsets](RandomSites::offsets).
+pub const fn patched(byte: u8) -> u8 {
+    if byte == CPUID[1] { PATCHED_CPUID[1] } else { UD1 }
+}
 
 impl RandomSites {
     pub fn find(file: &[u8]) -> Self {
         let mut sites = Self::default();
+        let mut cpuids = Vec::new();
         let Ok(elf) = ElfFile64::<LittleEndian>::parse(file) else { return sites };
         let binary = Binary::parse(file).ok();
         for section in elf.sections().filter(|section| section.kind() == SectionKind::Text) {
             let (Ok(bytes), Some((start, _))) = (section.data(), section.file_range()) else { continue };
             let code = Section { address: section.address(), bytes };
+            for offset in matches(bytes, CPUID) {
+                let address = code.address.wrapping_add(offset as u64);
+                let function = binary.as_ref().and_then(|binary| binary.function_at(address));
+                if is_cpuid(code, address, function.map(|function| function.start)) {
+                    cpuids.push(start + offset as u64 + 1);
+                }
+            }
             for offset in matches(bytes, [0x0F, 0xC7]).filter(|at| matches!(bytes.get(at + 2), Some(0xF0..)))
             {
                 let address = code.address.wrapping_add(offset as u64);
@@ -41,8 +56,11 @@ impl RandomSites {
                 }
             }
         }
+        let has_random = !sites.offsets.is_empty();
+        sites.offsets.extend(cpuids);
+        sites.offsets.sort_unstable();
         if !sites.offsets.is_empty() && hashes_own_code(file) {
-            return Self { offsets: Vec::new(), has_others: true };
+            return Self { offsets: Vec::new(), has_others: sites.has_others || has_random };
         }
         sites
     }
@@ -89,6 +107,27 @@ fn judge(code: Section<'_>, address: u64, function: Option<u64>) -> Verdict {
     if is_code || checks_carry { Verdict::Instruction } else { Verdict::Unsure }
 }
 
+/// Like [`judge`]. Without an unwind entry, one of the instructions just before it must load the number of a leaf.
+fn is_cpuid(code: Section<'_>, address: u64, function: Option<u64>) -> bool {
+    let start = function.unwrap_or(address.saturating_sub(LOOK_BEHIND_BYTES)).max(code.address);
+    let mut is_code = function.is_some();
+    let mut has_leaf = false;
+    for instruction in Decoder::with_ip(64, code.from(start), start, DecoderOptions::NONE) {
+        if instruction.next_ip() > address {
+            return instruction.ip() == address && (is_code || has_leaf);
+        }
+        // `mov` of a constant, `xor`, `mov` from the stack, and `mov` of an argument.
+        has_leaf |= address - instruction.ip() <= LEAF_DISTANCE_MAX
+            && matches!(
+                code.from(instruction.ip()),
+                [0xB8, _, 0, 0, ..] | [0x31, 0xC0, ..] | [0x8B, 0x44, 0x24, ..] | [0x89, 0xF0 | 0xF8, ..]
+            );
+        is_code &= !instruction.is_invalid();
+        has_leaf &= !instruction.is_invalid();
+    }
+    false
+}
+
 /// Whether [`decode_patched`] knows these prefixes. Compilers use no others.
 fn are_known_prefixes(prefixes: &[u8]) -> bool {
     matches!(prefixes, [] | [0x66 | 0x40..=0x4F] | [0x66, 0x40..=0x4F])
@@ -105,3 +144,4 @@ fn matches(bytes: &[u8], pair: [u8; 2]) -> impl Iterator<Item = usize> {
 }
 
 const LOOK_BEHIND_BYTES: u64 = 64;
+const LEAF_DISTANCE_MAX: u64 = 24;

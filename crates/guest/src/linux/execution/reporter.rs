@@ -143,6 +143,9 @@ impl Reporter {
                         self.providers.warn(&text, &format!("{text}. The program went on"));
                     }
                 }
+                Report::GeneratedCode => {
+                    self.providers.note_uncontrolled("generated code, which can see the CPU of the host")
+                }
                 Report::Discarded(signal) => _ = self.discarded.insert(signal),
                 Report::File(path) => {
                     self.simulator.iter().for_each(|it| it.note_file(OsStr::from_bytes(&path).as_ref()));

@@ -21,7 +21,7 @@ use super::machine::context::{self, Context};
 use super::machine::fibers::{self, Hooks};
 pub(crate) use super::machine::hosts::SIGNAL_EXIT_CODES;
 use super::machine::memory::{self, Request};
-use super::machine::{hosts, vdso};
+use super::machine::{cpu, hosts, vdso};
 use super::{calls, heap, image, sites};
 use crate::linux::kernel::{Exit, Next, ThreadId};
 use crate::linux::link::Link;
@@ -149,6 +149,7 @@ fn begin_program(start: &Start) {
 
 /// Maps the table of sites, if the executable has one.
 fn begin_executable(path: Option<&[u8]>, bias: u64) {
+    cpu::begin_executable();
     image::set_table_address(0);
     IS_PATCHED.set(false);
     let descriptor = path.and_then(|path| shared().tables.borrow().get(path).map(AsRawFd::as_raw_fd));

@@ -15,7 +15,7 @@ use crate::linux::process::with_kernel;
 use crate::linux::sys::calls::{self, SignalInfo};
 use crate::linux::sys::dispatch::{self, WATCHDOG_MASK};
 use crate::linux::sys::machine::context::{self, Context, UserContext};
-use crate::linux::sys::machine::{fibers, memory, vdso};
+use crate::linux::sys::machine::{cpu, fibers, memory, vdso};
 use crate::linux::sys::registers::Interrupted;
 use crate::linux::sys::{instructions, sites};
 
@@ -93,7 +93,8 @@ extern "C" fn handle(signal: i32, info: &SignalInfo, user: &UserContext, thread_
         libc::SIGSEGV => dispatch::in_kernel_without_call(|| breakpoints::handle_fault(info.fault_address())),
         _ => false,
     };
-    if is_breakpoint {
+    // Hosts differ in which `cpuid` traps, so that must have no effect either.
+    if is_breakpoint || emulate_cpuid(signal, info, registers) {
         resume();
     }
     // The timer and its steps come at moments that differ between runs, so they must have no effect.
@@ -127,6 +128,7 @@ pub(super) fn charge_clock_reads() {
 
 fn answer_call(registers: &Interrupted) {
     vdso::note_call();
+    cpu::note_call();
     let call = registers.read();
     let number = call.get(libc::REG_RAX);
     // SAFETY: these are the registers of the call.
@@ -137,6 +139,27 @@ fn answer_call(registers: &Interrupted) {
     } else {
         registers.set(libc::REG_RAX, result.cast_unsigned());
     }
+}
+
+/// Emulates the faulting instruction if it is `cpuid`, or was before its patch.
+fn emulate_cpuid(signal: i32, info: &SignalInfo, registers: &Interrupted) -> bool {
+    let opcode = match signal {
+        libc::SIGILL => random::PATCHED_CPUID,
+        libc::SIGSEGV if info.code == libc::SI_KERNEL => random::CPUID,
+        _ => return false,
+    };
+    let before = registers.read();
+    if !code(before.instruction_pointer()).starts_with(&opcode) {
+        return false;
+    }
+    let values = cpu::identify(before.get(libc::REG_RAX) as u32, before.get(libc::REG_RCX) as u32);
+    for (register, value) in
+        [libc::REG_RAX, libc::REG_RBX, libc::REG_RCX, libc::REG_RDX].into_iter().zip(values)
+    {
+        registers.set(register, value.into());
+    }
+    registers.set_instruction_pointer(before.instruction_pointer() + opcode.len());
+    true
 }
 
 /// Emulates the faulting instruction if it is `rdtsc` or `rdtscp`.

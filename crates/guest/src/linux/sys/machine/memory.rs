@@ -213,19 +213,32 @@ pub(in crate::linux::sys) unsafe fn protect(address: u64, length: u64, protectio
     Ok(())
 }
 
-/// Changes a byte of code, whose page has this protection before and after.
+/// Replaces the bytes of code at these sorted addresses, whose pages have this protection before and after.
 ///
 /// # Safety
 ///
-/// The byte is in a private mapping of the program, which works with the new value.
-pub(in crate::linux::sys) unsafe fn patch(address: u64, byte: u8, protection: i32) -> Result<(), Errno> {
-    let page = address - address % PAGE_BYTES;
-    // SAFETY: the caller guarantees this.
-    unsafe { protect(page, 1, libc::PROT_READ | libc::PROT_WRITE) }?;
-    // SAFETY: the page is writable.
-    unsafe { ptr::with_exposed_provenance_mut::<u8>(address as usize).write(byte) };
-    // SAFETY: as above.
-    unsafe { protect(page, 1, protection) }
+/// The bytes are in a private mapping of the program, which works with the new values.
+pub(in crate::linux::sys) unsafe fn patch(
+    addresses: &[u64],
+    replace: fn(u8) -> u8,
+    protection: i32,
+) -> Result<(), Errno> {
+    let (Some(first), Some(last)) = (addresses.first(), addresses.last()) else { return Ok(()) };
+    let start = first - first % PAGE_BYTES;
+    // The address space does not learn of this, so that `/proc` shows one mapping.
+    let protect = |protection: i32| {
+        // SAFETY: the caller guarantees this.
+        unsafe {
+            forward_to_host(libc::SYS_mprotect, &[start, last + 1 - start, protection.cast_unsigned().into()])
+        }
+    };
+    protect(libc::PROT_READ | libc::PROT_WRITE)?;
+    for address in addresses {
+        // SAFETY: the page is writable.
+        let byte = unsafe { &mut *ptr::with_exposed_provenance_mut::<u8>(*address as usize) };
+        *byte = replace(*byte);
+    }
+    protect(protection).map(drop)
 }
 
 /// # Safety

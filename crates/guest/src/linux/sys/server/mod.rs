@@ -129,6 +129,7 @@ fn serve() {
     if writeln!(control, "{}", supported.err().unwrap_or_default()).is_err() {
         return;
     }
+    super::machine::cpu::prepare();
     while let Some((request, ends)) = receive(&control) {
         let cpu_micros_before = reaped_cpu_micros();
         let reply = match (request, ends) {

@@ -12,11 +12,12 @@ use super::fs::path::Resolved;
 use super::fs::{contents, root};
 use super::unsupported;
 use crate::linux::kernel::{Contents, Device, FileId, Kernel, Mapping, Source};
-use crate::linux::patch::random::{RandomSites, UD1};
+use crate::linux::patch::random::{RandomSites, patched};
 use crate::linux::process::{self, PAGE_BYTES, PageCaches, with_files, with_kernel, with_page_caches};
+use crate::linux::sys::machine::cpu;
 use crate::linux::sys::machine::memory::{self as machine, Request, forward_to_host, pages};
 use crate::linux::sys::machine::personality;
-use crate::linux::wire::{Errno, Handle};
+use crate::linux::wire::{Errno, Handle, Report};
 use load::with_loaded;
 
 pub(super) fn brk(end: Ptr<u8>) -> Result<u64, Errno> {
@@ -132,6 +133,7 @@ fn remap(old: Range<u64>, new_length: u64, flags: Flags, target: Ptr<u8>) -> Res
 }
 
 pub(super) fn mprotect(address: Ptr<u8>, length: u64, protection: Flags) -> Result<(), Errno> {
+    note_generated_code(protection.0);
     if protection.has(libc::PROT_WRITE) {
         for Mapping { file, .. } in
             mappings(address.address(), length).into_iter().filter(|mapping| mapping.is_shared)
@@ -199,13 +201,23 @@ pub(super) fn map(request: Request, source: Option<Source>, file: Option<FileId>
     // SAFETY: the program asked for this mapping, or is being loaded.
     let start = unsafe { machine::map(request, source) }?;
     let mapped = random_sites.iter().filter_map(|offset| offset.checked_sub(request.offset));
-    for offset in mapped.filter(|offset| *offset < request.length && !is_shared) {
-        // SAFETY: the byte is in the new, private mapping. The trap that it causes emulates the old instruction.
-        unsafe { machine::patch(start + offset, UD1, request.protection) }?;
+    let sites: Vec<u64> =
+        mapped.filter(|offset| *offset < request.length && !is_shared).map(|offset| start + offset).collect();
+    // SAFETY: the bytes are in the new, private mapping. The trap that each causes emulates the old instruction.
+    unsafe { machine::patch(&sites, patched, request.protection) }?;
+    if request.flags & libc::MAP_ANONYMOUS != 0 {
+        note_generated_code(request.protection);
     }
     let memory = pages(start, request.length);
     replace(&memory.clone(), file.map(|file| Mapping { memory, file, offset: request.offset, is_shared }));
     Ok(start)
+}
+
+/// Memory that becomes executable without a file gets code that no patch covers.
+fn note_generated_code(protection: i32) {
+    if protection & libc::PROT_EXEC != 0 && personality().manages_memory && cpu::watch_generated_code() {
+        process::report(Report::GeneratedCode);
+    }
 }
 
 /// Closes the mapped files of a process that ends, or starts another executable.

@@ -8,7 +8,7 @@ use crate::linux::process::{self, with_kernel};
 use crate::linux::sys::calls::arguments::{Plain, Ptr};
 use crate::linux::sys::calls::require_executable;
 use crate::linux::sys::machine::context::{self, SignalStack, UserContext};
-use crate::linux::sys::machine::memory;
+use crate::linux::sys::machine::{cpu, memory};
 use crate::linux::wire::Errno;
 
 /// `struct rt_sigframe`. The vector registers are above it.
@@ -99,7 +99,10 @@ fn enter_handler(signal: u8, action: SignalAction, info: SignalInfo) {
         (saved.stack, saved.mask) = (SignalStack::new(&stack, stack_pointer), saved_mask.unwrap_or(mask));
         let changes_stack = action.has(libc::SA_ONSTACK) && saved.stack.flags == 0;
         let top = if changes_stack { stack.end } else { stack_pointer.wrapping_sub(RED_ZONE_BYTES) };
-        let vectors_address = top.wrapping_sub(vectors.len() as u64) & !63;
+        // The frame has one size on all hosts. Linux adds a word after the area.
+        let reserved =
+            if vectors.is_empty() { 0 } else { u64::from(cpu::XSAVE_BYTES + 4).max(vectors.len() as u64) };
+        let vectors_address = top.wrapping_sub(reserved) & !63;
         saved.vectors = if vectors.is_empty() { 0 } else { vectors_address };
         let address = (vectors_address.wrapping_sub(size_of::<Frame>() as u64) & !15).wrapping_sub(8);
         Ptr::checked(vectors_address).write_bytes(&vectors, vectors.len())?;
