@@ -11,6 +11,7 @@ use samestep_sim::command::{Listener, LogLine, RunEnd};
 
 use crate::Result;
 use crate::files::{Files, hide_from_failure};
+use crate::report::INCONCLUSIVE;
 use crate::terminal::{note, print, print_log_line, word};
 
 /// Makes the run without a look inside. `at` must be within it.
@@ -35,7 +36,7 @@ pub(crate) fn conclusion(replay: &Replay, end: &RunEnd) -> (String, u8) {
             writeln!(text, "\nwarning: it has the hash {expected:016x} unobserved, so this was another run");
     }
     text += &end.failure.as_ref().map_or("it passes\n".to_owned(), |failure| format!("failure: {failure}\n"));
-    (text, end.failure.is_some().into())
+    (text, if end.is_abandoned { INCONCLUSIVE } else { end.failure.is_some().into() })
 }
 
 /// Prints the system calls of a service from `at` on. Returns the exit code.

@@ -29,6 +29,7 @@ fn main() -> ExitCode {
     if let Some(code) = samestep_lane_runner::check_subcommand() {
         return code;
     }
+    report_refused_threads();
     let result = match Cli::parse() {
         Cli::Test(args) => search::run(&args),
         Cli::Up(args) => up::run(&args),
@@ -42,4 +43,18 @@ fn main() -> ExitCode {
         causes.join(": ").lines().for_each(|line| terminal::note(&format!("error: {line}")));
         2
     }))
+}
+
+/// The standard library panics if the host refuses a thread. That is no verdict.
+fn report_refused_threads() {
+    let default = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |info| {
+        if info.to_string().contains("failed to spawn thread") {
+            terminal::print(
+                "INCONCLUSIVE: the host allows no more processes or threads. Raise `ulimit -u` or `pids.max`, or lower --jobs",
+            );
+            std::process::exit(report::INCONCLUSIVE.into());
+        }
+        default(info);
+    }));
 }

@@ -7,6 +7,7 @@ use samestep_sim::command::replay;
 
 use crate::args::ReplayArgs;
 use crate::files::{Files, read_json};
+use crate::report::INCONCLUSIVE;
 use crate::terminal::{files_text, log_printer, note, print};
 use crate::{Result, evidence, gdb};
 
@@ -48,7 +49,7 @@ pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
             "warning: the project has changed, because the saved failure was another one: {before}"
         ));
     }
-    Ok(run.failure.is_some().into())
+    Ok(if run.is_abandoned { INCONCLUSIVE } else { run.failure.is_some().into() })
 }
 
 /// The project, the replay line, and the directory for the files of the replay.

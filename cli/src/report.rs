@@ -210,7 +210,7 @@ fn headline(run: &ExplainedRun) -> String {
     printable(run.failure.iter().flat_map(|message| message.lines()).next().unwrap_or_default())
 }
 
-const INCONCLUSIVE: u8 = 3;
+pub(crate) const INCONCLUSIVE: u8 = 3;
 const UNENDED: &str =
     "the search did not end: it was interrupted, or had an error. Its output has any failures so far";
 const STRICT: &str = "an assertion or a test command was never reached, and --strict is set";

@@ -20,6 +20,7 @@ pub(crate) fn run(args: &UpArgs) -> Result<u8> {
         Verdict::Passed => "PASSED: the system works without faults. `samestep test` adds them",
         Verdict::Failed => "FAILED: the system fails without any fault",
         Verdict::Inconclusive(Doubt::NeverReady) => "INCONCLUSIVE: the system never became ready",
+        Verdict::Inconclusive(Doubt::Abandoned) => "INCONCLUSIVE: the run was abandoned",
         Verdict::Inconclusive(_) => "INCONCLUSIVE: a known failure ended the run before its checks",
     };
     print(&format!("\n{}{}\n{result}", run.text, files_text(&run)));

@@ -55,10 +55,15 @@ impl Container {
     pub async fn exec(&self, command: Program) -> Result<Output, RunError> {
         check_support()?;
         let mut job = command.into_command()?;
+        // The supervisor of a Compose file needs only the last words.
+        let bytes_max = if job.settings.service.is_compose { 1 << 20 } else { usize::MAX };
         let captured = [(); 2].map(|()| Rc::new(RefCell::new(Vec::new())));
         for (writer, bytes) in job.output.writers.iter_mut().zip(&captured) {
-            *writer =
-                Box::new(Tee { next: mem::replace(writer, Box::new(io::sink())), bytes: Rc::clone(bytes) });
+            *writer = Box::new(Tee {
+                next: mem::replace(writer, Box::new(io::sink())),
+                bytes: Rc::clone(bytes),
+                bytes_max,
+            });
         }
         let result = loop {
             let (inbox, inherited) = self.0.kernel().await;
@@ -89,11 +94,16 @@ impl fmt::Debug for Container {
 struct Tee {
     next: Box<dyn Write>,
     bytes: Rc<RefCell<Vec<u8>>>,
+    bytes_max: usize,
 }
 
 impl Write for Tee {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.bytes.borrow_mut().extend_from_slice(bytes);
+        let kept = &mut *self.bytes.borrow_mut();
+        if kept.len() > self.bytes_max {
+            kept.drain(..kept.len() - self.bytes_max / 2);
+        }
+        kept.extend_from_slice(bytes);
         self.next.write_all(bytes).map(|()| bytes.len())
     }
 

@@ -31,10 +31,21 @@ pub struct Service {
     pub has_init: bool,
     /// Qualifies the host name in `/etc/hosts`.
     pub domain_name: Option<String>,
+    /// The limit on the memory of all its processes. The run is abandoned beyond it.
+    pub memory_limit: Option<MemoryLimit>,
     /// Gets the lines of [`Program::strace`](crate::Program::strace) in place of the output, which is part of the run.
     pub tracer: Option<Tracer>,
     /// A [`Debugger`](crate::Debugger). The program must be the first of its node.
     pub debugger: Option<Arc<dyn Any + Send + Sync>>,
+}
+
+/// The memory that a container may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryLimit {
+    /// The limit without swap.
+    pub bytes: u64,
+    /// At least `bytes`.
+    pub with_swap: u64,
 }
 
 /// Gets each system call as a line, with the monotonic time of its turn.

@@ -62,6 +62,10 @@ pub trait Simulator {
     fn take_entropy(&self, program: ProgramId) -> Option<u64>;
     /// Adds the CPU time of a program's processes to that of the run. Destructors may call this.
     fn add_cpu_time(&self, time: Duration);
+    /// Ends the run without a verdict, for a reason of the host. The text follows the name of the node.
+    fn abandon(&self, reason: &str);
+    /// Adds real time in which the programs of this node have computed. Returns `false` if the run is abandoned.
+    fn add_busy_time(&self, time: Duration) -> bool;
     /// Whether the simulator wants calls of [`Self::note_file`].
     fn wants_files(&self) -> bool;
     /// Notes that the run has looked at this path of the machine.

@@ -130,12 +130,14 @@ pub mod runner {
 #[doc(hidden)]
 pub mod command {
     pub use crate::campaign::command::evidence::{Original, RunEnd};
+    pub use crate::campaign::command::guard::Abandoned;
     pub use crate::campaign::command::worker::Snapshots;
     pub use crate::campaign::command::{Cause, ExplainedRun, Findings, Output, Search, inspect, replay, up};
     pub use crate::campaign::environment::new_seed;
     pub use crate::campaign::search::tally::{StrategyTally, Tally};
     pub use crate::campaign::verdict::{KnownCause, Property, PropertyStatus, Verdict};
     pub use crate::disk::{ImageEntry, ImageKind, Loss};
+    pub use crate::failure::limit::stop_when;
     pub use crate::kernel::fault_log::effects::Effect;
     pub use crate::report::{ExportedDisk, Shortfalls, prepare_export, write_entries};
     pub use crate::run::inspection::Inspection;

@@ -44,7 +44,7 @@ pub use process::{
     Origin, Pace, Process, Reach, Region, RunningFile, SIGPIPE, STACK_BYTES, Selector, SignalAction, Source,
     Touch, bit, is_crash,
 };
-pub use procfs::{MEMORY_BYTES, UPTIME_AT_START};
+pub use procfs::UPTIME_AT_START;
 use rng::Rng;
 use schedule::Schedule;
 use shared_memory::SharedMemory;

@@ -7,8 +7,6 @@ use super::image::Entry;
 use super::rng::Rng;
 use super::{Credentials, Files, Kernel, Process, RunningFile, ThreadId};
 
-/// Memory of every node, as programs see it. Nothing limits them to it.
-pub const MEMORY_BYTES: u64 = 4 << 30;
 /// Programs subtract times from the monotonic clock, so it does not begin at zero.
 pub const UPTIME_AT_START: Duration = Duration::from_secs(86_400);
 /// The memory that every process claims to use. A measurement would differ between runs.
@@ -19,7 +17,8 @@ const PROCESS_ENTRIES: &str =
 impl Kernel {
     pub(super) fn procfs_entry(&mut self, path: &str) -> Option<Entry> {
         let parts: Vec<&str> = path.split('/').skip(1).collect();
-        let (uptime, total) = (self.clocks().monotonic + UPTIME_AT_START, MEMORY_BYTES >> 10);
+        let (uptime, total) =
+            (self.clocks().monotonic + UPTIME_AT_START, self.node.identity.memory_bytes() >> 10);
         let free = total - RESIDENT_KIB;
         let own = self.process.id.to_string();
         let cpu_count = self.node.identity.cpu_count;
@@ -84,6 +83,11 @@ impl Kernel {
         let joined = |texts: &[Vec<u8>]| {
             Entry::File(texts.iter().flat_map(|text| [text, &b"\0"[..]].concat()).collect())
         };
+        let mounts = |others: &str, cgroup| {
+            Entry::text(
+                [others, if self.node.identity.memory_limit.is_some() { cgroup } else { "" }].concat(),
+            )
+        };
         Some(match parts {
             [] => Entry::directory(PROCESS_ENTRIES.split(' ')),
             ["auxv"] => {
@@ -122,10 +126,14 @@ impl Kernel {
                     "Limit Soft Limit Hard Limit Units\nMax open files {soft} {hard} files\n"
                 ))
             }
-            ["mounts"] => Entry::text("/dev/vda / ext4 rw 0 0\nproc /proc proc rw 0 0\n"),
-            ["mountinfo"] => {
-                Entry::text("1 0 254:0 / / rw - ext4 /dev/vda rw\n2 1 0:1 / /proc rw - proc proc rw\n")
-            }
+            ["mounts"] => mounts(
+                "/dev/vda / ext4 rw 0 0\nproc /proc proc rw 0 0\n",
+                "cgroup /sys/fs/cgroup cgroup2 ro 0 0\n",
+            ),
+            ["mountinfo"] => mounts(
+                "1 0 254:0 / / rw - ext4 /dev/vda rw\n2 1 0:1 / /proc rw - proc proc rw\n",
+                "3 1 0:2 / /sys/fs/cgroup ro - cgroup2 cgroup rw\n",
+            ),
             ["stat"] => Entry::text(format!(
                 "{number} ({name}) {letter} {parent} {group} {session} 0 -1 0 0 0 0 0 {} 0 0 0 20 0 {threads} 0 {} {} {pages}{}\n",
                 ticks(self.node.clock.cpu_time()),
@@ -179,7 +187,8 @@ impl Kernel {
         };
         let id =
             if path == UUID { uuid(&mut self.node.entropy) } else { uuid(&mut Rng::new(!self.node.seed)) };
-        let settings = [
+        let cgroup = self.node.identity.memory_limit.map(cgroup_files);
+        let mut settings = vec![
             ("/proc/sys/kernel/hostname", self.node.name.as_str()),
             ("/proc/sys/kernel/osrelease", &self.node.identity.kernel_release),
             ("/proc/sys/kernel/random/boot_id", &id),
@@ -189,6 +198,7 @@ impl Kernel {
             ("/sys/devices/system/cpu/online", &processors),
             ("/sys/devices/system/cpu/possible", &processors),
         ];
+        settings.extend(cgroup.iter().flatten().map(|(name, value)| (*name, value.as_str())));
         if let Some((_, value)) = settings.iter().find(|(name, _)| *name == path) {
             return Some(Entry::text(format!("{value}\n")));
         }
@@ -199,6 +209,27 @@ impl Kernel {
         names.dedup();
         (!names.is_empty()).then(|| Entry::directory(names))
     }
+}
+
+/// The files of cgroup v2 in which runtimes find the limit of their container.
+fn cgroup_files([memory, swap]: [u64; 2]) -> [(&'static str, String); 9] {
+    let controllers =
+        ["cpuset", "cpu", "cpuacct", "blkio", "memory", "pids"].map(|name| format!("\n{name}\t0\t1\t1"));
+    let used = RESIDENT_KIB << 10;
+    [
+        ("/proc/cgroups", format!("#subsys_name\thierarchy\tnum_cgroups\tenabled{}", controllers.concat())),
+        ("/sys/fs/cgroup/cgroup.controllers", "cpuset cpu io memory pids".to_owned()),
+        ("/sys/fs/cgroup/cpu.max", "max 100000".to_owned()),
+        ("/sys/fs/cgroup/memory.current", used.to_string()),
+        ("/sys/fs/cgroup/memory.high", "max".to_owned()),
+        ("/sys/fs/cgroup/memory.max", memory.to_string()),
+        ("/sys/fs/cgroup/memory.stat", format!("anon {used}\nfile 0\ninactive_file 0")),
+        ("/sys/fs/cgroup/memory.swap.current", "0".to_owned()),
+        (
+            "/sys/fs/cgroup/memory.swap.max",
+            if memory + swap == u64::MAX { "max".to_owned() } else { swap.to_string() },
+        ),
+    ]
 }
 
 fn privileges(Credentials { groups, capabilities: sets, .. }: &Credentials) -> String {

@@ -31,6 +31,8 @@ pub struct Identity {
     pub directory_order: u64,
     /// See `Program::address_layout`.
     pub address_layout: u64,
+    /// The bytes that the container's cgroup shows as its limits of memory and of swap.
+    pub memory_limit: Option<[u64; 2]>,
 }
 
 impl Default for Identity {
@@ -48,6 +50,7 @@ impl Default for Identity {
             domain_name: None,
             directory_order: 0,
             address_layout: 0,
+            memory_limit: None,
         }
     }
 }
@@ -55,6 +58,11 @@ impl Default for Identity {
 impl Identity {
     /// An affinity mask has one word.
     pub const CPUS_MAX: u32 = u64::BITS;
+
+    /// The memory of the machine, as programs see it. A JVM ignores a limit that is not below it.
+    pub fn memory_bytes(&self) -> u64 {
+        self.memory_limit.map_or(0, |[bytes, _]| bytes.saturating_mul(2)).max(4 << 30)
+    }
 
     /// The affinity mask with all CPUs.
     pub fn all_cpus(&self) -> u64 {

@@ -20,6 +20,7 @@ use crate::linux::affinity::SharedProcessor;
 use crate::linux::link::Link;
 use crate::linux::patch::Table;
 use crate::linux::sys::{REQUEST_BYTES, Request, SERVER_ARGUMENT, SERVER_VARIABLE, check_dispatch, layout};
+use crate::linux::usage;
 use crate::linux::wire::{Reply, SnapshotRequest, Start, Turn};
 
 /// Checks whether this machine can run programs on simulated nodes. To skip a test on machines that cannot, call this
@@ -43,6 +44,8 @@ struct Handle {
     id: Cell<i32>,
     /// Number of its snapshots.
     snapshots: Cell<usize>,
+    /// The children that hold those snapshots.
+    keepers: RefCell<Vec<i32>>,
     /// `false` in a branch, if the process belongs to the snapshot. The next restore then needs it.
     is_own: Cell<bool>,
     processor: SharedProcessor,
@@ -60,7 +63,7 @@ impl Process {
         let (link, theirs) = Link::pair()?;
         let descriptors: Vec<_> =
             theirs.iter().map(AsFd::as_fd).chain(table.map(|it| it.file.as_fd())).collect();
-        let id = request(Request::Start, &descriptors)?;
+        let id = request(Request::Start, &descriptors).or_else(|_| request(Request::Start, &descriptors))?;
         if id <= 0 {
             return Err(io::Error::from_raw_os_error(-id));
         }
@@ -69,6 +72,7 @@ impl Process {
             link: link.into(),
             id: id.into(),
             snapshots: Cell::new(0),
+            keepers: RefCell::default(),
             is_own: Cell::new(true),
             processor: SharedProcessor::new(),
         });
@@ -84,6 +88,18 @@ impl Process {
     /// Blocks the thread until the program has nothing more to do at this time.
     pub(crate) fn receive(&mut self) -> io::Result<Turn> {
         self.0.link.borrow_mut().receive()
+    }
+
+    /// See [`Link::receive_while`].
+    pub(crate) fn receive_while(&self, goes_on: impl FnMut() -> bool) -> io::Result<Turn> {
+        self.0.link.borrow_mut().receive_while(goes_on)
+    }
+
+    /// The ids of the host's processes that run executables of this node.
+    pub(crate) fn hosts(&self) -> Vec<i32> {
+        let mut ids = usage::children(self.0.id.get());
+        ids.retain(|id| !self.0.keepers.borrow().contains(id));
+        ids
     }
 
     pub(crate) fn send(&mut self, reply: &Reply) -> io::Result<()> {
@@ -122,6 +138,7 @@ impl Drop for Handle {
 pub(super) fn save_all() -> Result<(), String> {
     all().iter().try_for_each(|process| {
         process.snapshots.update(|count| count + 1);
+        process.keepers.replace(usage::children(process.id.get()));
         process.ask(SnapshotRequest::Save)
     })
 }
@@ -202,6 +219,8 @@ fn start_server() -> io::Result<(UnixStream, String)> {
 fn request(request: Request, descriptors: &[BorrowedFd<'_>]) -> io::Result<i32> {
     with_server(|server| exchange(server, request, descriptors))
         .map_err(|unsupported| io::Error::new(io::ErrorKind::Unsupported, unsupported))?
+        // The host has killed the server. The next program gets a new one.
+        .inspect_err(|_| forget_server())
 }
 
 fn exchange(server: &mut UnixStream, request: Request, descriptors: &[BorrowedFd<'_>]) -> io::Result<i32> {

@@ -50,17 +50,36 @@ impl Link {
         Ok(())
     }
 
+    /// Wakes the other end during a long turn. This needs no reply, so it changes no run.
+    pub(crate) fn send_heartbeat(&self) {
+        let _closed = write(&self.ends[1], &HEARTBEAT);
+    }
+
     /// Blocks the thread until a message is here.
     ///
     /// # Errors
     ///
     /// [`UnexpectedEof`](io::ErrorKind::UnexpectedEof) if the other end is closed.
     pub(crate) fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+        self.receive_while(|| true)
+    }
+
+    /// Like [`Self::receive`], but fails if `goes_on` returns `false` at a [heartbeat](Self::send_heartbeat).
+    pub(crate) fn receive_while<T: DeserializeOwned>(
+        &mut self,
+        mut goes_on: impl FnMut() -> bool,
+    ) -> io::Result<T> {
         self.frame.clear();
         loop {
             self.frame.reserve(READ_BYTES);
             if retry_on_intr(|| read(&self.ends[0], spare_capacity(&mut self.frame)))? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            while self.frame.starts_with(&HEARTBEAT) {
+                self.frame.drain(..LENGTH_BYTES);
+                if !goes_on() {
+                    return Err(io::ErrorKind::Interrupted.into());
+                }
             }
             // The length has no limit: in one turn, each of many threads may write a whole file.
             if let Some((length, message)) = self.frame.split_first_chunk()
@@ -76,6 +95,8 @@ impl Link {
 /// The capacity of a pipe.
 const READ_BYTES: usize = 64 * 1024;
 const LENGTH_BYTES: usize = size_of::<u64>();
+/// No message is empty.
+const HEARTBEAT: [u8; LENGTH_BYTES] = [0; LENGTH_BYTES];
 
 #[cfg(test)]
 mod tests {

@@ -19,6 +19,7 @@ mod execution;
 mod launcher;
 mod node;
 pub mod snapshots;
+mod usage;
 
 pub use debugger::Debugger;
 pub use execution::RootFiles;

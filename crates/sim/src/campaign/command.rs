@@ -2,6 +2,7 @@
 //! panicking.
 
 pub(crate) mod evidence;
+pub(crate) mod guard;
 mod message;
 mod pool;
 pub(crate) mod worker;
@@ -30,6 +31,7 @@ use crate::campaign::{
 };
 use crate::failure::Failure;
 use crate::failure::known::entry_for;
+use crate::failure::limit::{Limit, is_stop_requested};
 use crate::failure::stuck::with_watch;
 use crate::report::{Explanation, FailureDirectory, counted};
 use crate::run::inference::Runner;
@@ -39,6 +41,7 @@ use crate::run::request::{Outcome, Request, Scenario};
 use crate::scenario::Test;
 use crate::scenario::cluster::with_causes;
 use crate::scenario::supervisor::evidence::Doubt;
+use guard::{Abandoned, Guard};
 use pool::Pool;
 use worker::Snapshots;
 
@@ -86,6 +89,8 @@ pub struct Findings {
     pub fails_without_faults: bool,
     /// The causes that are not known.
     pub causes: Vec<Cause>,
+    /// The runs that the host could not complete. They are not among `runs`.
+    pub abandoned: Vec<Abandoned>,
     /// The known ones, by their texts.
     pub known: BTreeMap<String, KnownCause>,
     /// One line for each of those.
@@ -118,6 +123,8 @@ pub struct Cause {
 pub struct ExplainedRun {
     /// The message of its first failure.
     pub failure: Option<String>,
+    /// Whether that only says why the run has no verdict.
+    pub is_abandoned: bool,
     /// The replay line.
     pub line: String,
     /// The report for a terminal.
@@ -141,6 +148,12 @@ impl Search {
         let timer = WallTimer::start();
         let mut start =
             with_reports_of_long_runs(&scenario, |scenario| run_without_faults(scenario, listener));
+        if start.abandoned().is_some() {
+            let abandoned = Abandoned::of(&Request::without_faults(), &start).into_iter().collect();
+            return Ok(
+                Findings::of(&CampaignReport::default()).with_abandoned(abandoned, is_stop_requested())
+            );
+        }
         if is_never_ready(&start) {
             return Ok(never_ready(&mut start, output));
         }
@@ -153,6 +166,10 @@ impl Search {
             if let IterationControl::FixedCount(count) = plan.control { count } else { usize::MAX };
         let pool = Pool::new(&scenario, snapshots, plan.jobs.min(runs_max.saturating_sub(OWN_STARTS_FIRST)));
         Ok(with_reports_of_long_runs(&pool, |scenario| {
+            let time_max =
+                if let IterationControl::TimeLimit(time) = plan.control { Some(time) } else { None };
+            let jobs_per_core = u32::try_from(plan.jobs.div_ceil(jobs_of_machine())).unwrap_or(1);
+            let scenario = &Guard::new(scenario, time_max, full_time * jobs_per_core);
             let timer = WallTimer::start();
             let lengths =
                 if has_short_runs && runs_max > 1 { calibrate(scenario, &start) } else { Lengths::default() };
@@ -162,7 +179,11 @@ impl Search {
                 campaign::run_after(
                     &plan,
                     scenario,
-                    Some(Prelude { without_faults, lengths: lengths.clone() }),
+                    Some(Prelude {
+                        without_faults,
+                        lengths: lengths.clone(),
+                        stopwatch: &scenario.stopwatch,
+                    }),
                 )
             };
             let mut report = search(start);
@@ -170,7 +191,9 @@ impl Search {
                 pool.stop_using(&format!("the run {run} {REFUTED}"));
                 report = search(scenario.run(&Request::without_faults()));
             }
+            let (is_stopped, abandoned) = (is_stop_requested(), scenario.end_search());
             Findings { fails_without_faults, ..Findings::explained(&report, scenario, output) }
+                .with_abandoned(abandoned, is_stopped)
         }))
     }
 
@@ -226,6 +249,17 @@ impl Findings {
         Self { causes, notes, unused_faults, ..Self::of(report) }
     }
 
+    /// Only a failure outweighs an abandoned run, or a request to stop.
+    fn with_abandoned(self, abandoned: Vec<Abandoned>, is_stopped: bool) -> Self {
+        let verdict = match self.verdict {
+            Verdict::Failed => Verdict::Failed,
+            _ if is_stopped => Verdict::Inconclusive(Doubt::Stopped),
+            _ if !abandoned.is_empty() => Verdict::Inconclusive(Doubt::Abandoned),
+            other => other,
+        };
+        Self { verdict, abandoned, ..self }
+    }
+
     /// The findings without causes and notes.
     fn of(report: &CampaignReport) -> Self {
         Self {
@@ -234,6 +268,7 @@ impl Findings {
             whole_runs: report.evidence.as_ref().map_or(0, |evidence| evidence.whole_runs),
             fails_without_faults: false,
             causes: Vec::new(),
+            abandoned: Vec::new(),
             known: report.known.clone(),
             known_text: report.known_text(),
             checked: report.checked(),
@@ -253,6 +288,7 @@ pub fn up(
 ) -> (Verdict, ExplainedRun) {
     let outcome = run_without_faults(&test_scenario(define), listener);
     let verdict = match outcome.failure() {
+        _ if outcome.abandoned().is_some() => Verdict::Inconclusive(Doubt::Abandoned),
         _ if is_never_ready(&outcome) => Verdict::Inconclusive(Doubt::NeverReady),
         Some(_) => Verdict::Failed,
         None if outcome.summary.as_ref().is_some_and(|it| it.evidence.whole_runs == 0) => {
@@ -303,8 +339,11 @@ pub fn replay(
         known,
         result,
     ];
-    let mut explained =
-        ExplainedRun { text: text.concat(), ..ExplainedRun::new(outcome.failure(), line.to_owned()) };
+    let mut explained = ExplainedRun {
+        text: text.concat(),
+        is_abandoned: outcome.abandoned().is_some(),
+        ..ExplainedRun::new(outcome.failure(), line.to_owned())
+    };
     let directory = FailureDirectory::for_single_run(output.directory.clone());
     explained.write(&text.concat(), &explanation, output, &directory);
     Ok(explained)
@@ -329,7 +368,13 @@ impl Output {
 
 impl ExplainedRun {
     fn new(failure: Option<&Failure>, line: String) -> Self {
-        Self { failure: failure.map(ToString::to_string), line, text: String::new(), directory: None }
+        Self {
+            failure: failure.map(ToString::to_string),
+            is_abandoned: false,
+            line,
+            text: String::new(),
+            directory: None,
+        }
     }
 
     /// Writes the files of the run. `report` is the whole text.
@@ -355,7 +400,11 @@ impl ExplainedRun {
 
 /// The outcome has its events, so that its report needs no second run.
 fn run_without_faults(scenario: &dyn Scenario, listener: Listener) -> Outcome {
-    let request = Request { listener: Some(listener), ..request_with_events(&Replay::without_faults()) };
+    let request = Request {
+        listener: Some(listener),
+        limit: Limit { deadline: None, ends_at_stop: true },
+        ..request_with_events(&Replay::without_faults())
+    };
     let mut outcome = with_watch(|| scenario.run(&request));
     if outcome.report.is_in_setup && outcome.failure().is_none() {
         // A known cause excuses no system that never works.

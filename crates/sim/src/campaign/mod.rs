@@ -161,6 +161,8 @@ pub(crate) struct FailedRun {
     pub(crate) rank: Rank,
     /// See [`Replay::without_faults`].
     is_without_faults: bool,
+    /// Such a run is neither saved nor shrunk.
+    is_abandoned: bool,
 }
 
 impl FailedRun {

@@ -1,6 +1,7 @@
 //! Makes a run, and repeats it to check that it is deterministic.
 
 use std::fmt::Write as _;
+use std::sync::{Mutex, PoisonError};
 
 use crate::campaign::determinism::{compare, compare_with_process};
 use crate::campaign::fresh_process::FreshProcess;
@@ -30,13 +31,16 @@ pub(super) fn compare_with_repetitions(
     mut attempts: u32,
     process: Option<&FreshProcess>,
 ) {
-    if request.until_event.is_some() {
+    if request.until_event.is_some() || outcome.abandoned().is_some() {
         return;
     }
     let request = &Request { forbids_snapshot: true, ..request.clone() };
     if outcome.source == Source::Snapshot {
         // This counts as a repetition, because the snapshot was in another process.
         let whole = scenario.run(request);
+        if whole.abandoned().is_some() {
+            return lose_pass(outcome, whole);
+        }
         if whole.witness().is_same(&outcome.witness()) {
             outcome.source = Source::WholeRun;
             attempts = attempts.saturating_sub(1);
@@ -45,7 +49,15 @@ pub(super) fn compare_with_repetitions(
         }
     }
     let first = outcome.witness();
-    let again = |keep| scenario.run(&Request { keep, ..request.clone() }).witness();
+    let abandoned = Mutex::new(None);
+    let again = |keep| {
+        let next = scenario.run(&Request { keep, ..request.clone() });
+        let witness = next.witness();
+        if next.abandoned().is_some() {
+            *abandoned.lock().unwrap_or_else(PoisonError::into_inner) = Some(next);
+        }
+        witness
+    };
     let mut divergence = (0..attempts).find_map(|_| compare(&first, &again).err());
     if let (None, Some(process)) = (&divergence, process) {
         // The configuration has the date, which may have changed since.
@@ -55,6 +67,9 @@ pub(super) fn compare_with_repetitions(
             Err(error) => outcome.notes.push(with_causes(&error)),
         }
     }
+    if let Some(abandoned) = abandoned.into_inner().unwrap_or_else(PoisonError::into_inner) {
+        return lose_pass(outcome, abandoned);
+    }
     if let Some(mut divergence) = divergence {
         for cause in &outcome.report.diagnostics.uncontrolled {
             let _ = write!(divergence.note, "\n  suspect: {}", escaped(cause));
@@ -62,5 +77,12 @@ pub(super) fn compare_with_repetitions(
         // The program differs by itself, so no snapshot is to blame.
         outcome.source = Source::WholeRun;
         outcome.report.failures.insert(0, Failure::Divergence(divergence));
+    }
+}
+
+/// An abandoned repetition shows no difference. A failure counts without it, but a pass does not.
+fn lose_pass(outcome: &mut Outcome, abandoned: Outcome) {
+    if outcome.failure().is_none() {
+        *outcome = abandoned;
     }
 }

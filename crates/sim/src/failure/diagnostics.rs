@@ -27,6 +27,9 @@ pub(crate) struct Diagnostics {
     pub(crate) history: Vec<(Option<String>, String)>,
     /// The CPU time of the run's thread, and of the processes of its programs.
     pub(crate) cpu_time: Duration,
+    /// The reason why the host could not complete the run. It is also the run's only failure, so that no caller can
+    /// take the run for a pass.
+    pub(crate) abandoned: Option<String>,
 }
 
 impl Diagnostics {

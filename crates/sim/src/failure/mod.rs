@@ -4,6 +4,7 @@ pub(crate) mod cause;
 pub(crate) mod diagnostics;
 pub(crate) mod divergence;
 pub(crate) mod known;
+pub(crate) mod limit;
 pub(crate) mod panic_hook;
 pub(crate) mod rank;
 pub(crate) mod record;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::Duration;
@@ -22,6 +22,8 @@ pub(crate) struct Activity {
     task: AtomicU64,
     node: AtomicU32,
     nodes: Mutex<Vec<String>>,
+    /// Whether its nodes are the services of a Compose file.
+    pub(crate) has_services: AtomicBool,
 }
 
 impl Activity {
@@ -30,7 +32,15 @@ impl Activity {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let (polls, task, node) = (AtomicU64::new(0), AtomicU64::new(NOTHING), AtomicU32::new(NO_NODE));
-        Self { number, seed, polls, task, node, nodes: Mutex::default() }
+        Self {
+            number,
+            seed,
+            polls,
+            task,
+            node,
+            nodes: Mutex::default(),
+            has_services: AtomicBool::new(false),
+        }
     }
 
     /// Adds the name of the next node.
@@ -57,6 +67,11 @@ impl Activity {
         let nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
         let who = match (task, nodes.get(node as usize)) {
             (NOTHING, _) => "the test, between two tasks,".to_owned(),
+            (_, Some(node)) if self.has_services.load(Ordering::Relaxed) => {
+                return format!(
+                    "  {node} has computed for {seconds} s without a wait, so it may be in a busy loop"
+                );
+            }
             (task, Some(node)) => format!("{node} (task {task})"),
             (task, None) => format!("task {task} of the test"),
         };

@@ -14,6 +14,7 @@ use samestep_provider_traits::simulator::{
 };
 
 use crate::assertions::{apply_check, apply_message, forward_checks};
+use crate::failure::Failure;
 use crate::failure::record::Record;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::FaultFamily;
@@ -176,6 +177,32 @@ impl Simulator for NodeHandle {
 
     fn add_cpu_time(&self, time: Duration) {
         try_enter(self.world, |core| core.diagnostics.cpu_time += time);
+    }
+
+    fn abandon(&self, reason: &str) {
+        enter(self.world, |core| {
+            if core.failures.is_empty() && core.panics.is_empty() {
+                let message =
+                    format!("{} {reason}", self.node.map_or("the test", |node| &core.nodes.get(node).name));
+                core.diagnostics.abandoned = Some(message.clone());
+                core.fail(Failure::Check { name: "abandoned".to_owned(), message });
+            }
+        });
+    }
+
+    fn add_busy_time(&self, time: Duration) -> bool {
+        let busiest = enter(self.world, |core| {
+            *core.programs.busy.entry(self.node).or_default() += time;
+            let (node, time) = core.programs.busy.iter().max_by_key(|(_, time)| **time)?;
+            core.programs.limit.is_reached().then_some((*node, *time, core.kernel.now))
+        });
+        if let Some((node, time, now)) = busiest {
+            Self { node, ..*self }.abandon(&format!(
+            "had computed for {} s of real time, and the run was only at {:.1} s, long after the end of --time. Look for a busy loop or a storm of retries, or raise --time",
+            time.as_secs(), now.since_start().as_secs_f64()
+        ));
+        }
+        busiest.is_none() && enter(self.world, |core| core.diagnostics.abandoned.is_none())
     }
 
     fn wants_files(&self) -> bool {

@@ -113,7 +113,10 @@ impl Course {
             settings(next) == settings(current) && next.tape.as_ref().is_some_and(has_same_past)
         });
         let tape = request.tape.expect("an accepted request must have a tape");
-        enter(id, |core| core.kernel.choices.replace_tape(tape));
+        enter(id, |core| {
+            core.programs.limit = request.limit;
+            core.kernel.choices.replace_tape(tape);
+        });
     }
 
     /// Returns the request with which this process goes on.

@@ -22,13 +22,20 @@ impl Runner {
         request: &Request,
     ) -> Outcome {
         let outcome = run(define, request, self.0.get());
-        let Some(summary) = &outcome.summary else { return outcome };
+        let Some(summary) = outcome.summary.as_ref().filter(|_| outcome.abandoned().is_none()) else {
+            return outcome;
+        };
         let reference = Request::without_faults();
         if summary.needs_reference {
-            let uptimes = self.0.get_or_init(|| {
-                let summary = run(&|test| define(test).and(None), &reference, None).summary;
-                summary.map(|summary| summary.uptimes).unwrap_or_default()
-            });
+            let uptimes = if let Some(uptimes) = self.0.get() {
+                uptimes
+            } else {
+                let whole = run(&|test| define(test).and(None), &reference, None);
+                if whole.abandoned().is_some() {
+                    return whole;
+                }
+                self.0.get_or_init(|| whole.summary.map(|summary| summary.uptimes).unwrap_or_default())
+            };
             return run(define, request, Some(uptimes));
         }
         if request.seed == reference.seed && request.tape == reference.tape && request.until_event.is_none() {

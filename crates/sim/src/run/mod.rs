@@ -288,10 +288,15 @@ fn run_to_end<E: Epilogue>(
 
 fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport {
     let core = world.shared.core.borrow();
-    let panics = core.panics.iter().cloned().map(Failure::Panic);
     let mut diagnostics = core.diagnostics.clone();
-    let records: Vec<&Record> =
-        core.failures.iter().filter(|it| !diagnostics.known.excuse(&it.failure)).collect();
+    // All that follows the loss of a process is its effect.
+    let is_abandoned = diagnostics.abandoned.is_some();
+    let panics = core.panics.iter().filter(|_| !is_abandoned).cloned().map(Failure::Panic);
+    let records: Vec<&Record> = if is_abandoned {
+        core.failures.iter().take(1).collect()
+    } else {
+        core.failures.iter().filter(|it| !diagnostics.known.excuse(&it.failure)).collect()
+    };
     RunReport {
         seed: plan.config.seed,
         hash: core.kernel.trace.hash(),

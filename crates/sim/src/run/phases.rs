@@ -221,6 +221,7 @@ fn connect_observers(world: &SimWorld, test: &Test, request: &Request, reference
     enter(world.shared.id, |core| {
         if let Some(supervisor) = &test.supervisor {
             supervisor.attach(core, &test.members, reference);
+            world.shared.activity.has_services.store(true, std::sync::atomic::Ordering::Relaxed);
         }
         core.programs.sdk.history.format.clone_from(&test.history_format);
         let names = || test.members.iter().map(|member| member.peer.name.clone()).collect();

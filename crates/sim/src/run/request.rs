@@ -10,6 +10,7 @@ use crate::assertions::Checks;
 use crate::disk::DiskModel;
 use crate::failure::Failure;
 use crate::failure::cause::cause_of;
+use crate::failure::limit::Limit;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
 use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape, branch_key};
@@ -70,6 +71,7 @@ pub(crate) struct Request {
     pub(crate) listener: Option<Listener>,
     /// Whether the run must begin at its start.
     pub(crate) forbids_snapshot: bool,
+    pub(crate) limit: Limit,
     /// Set in the process of a worker.
     pub(crate) snapshotter: Option<Arc<dyn Snapshotter>>,
 }
@@ -94,6 +96,7 @@ impl Request {
             until_event: None,
             listener: None,
             forbids_snapshot: false,
+            limit: Limit { deadline: None, ends_at_stop: false },
             snapshotter: None,
         }
     }
@@ -197,6 +200,11 @@ impl Outcome {
     /// The first failure.
     pub(crate) fn failure(&self) -> Option<&Failure> {
         self.report.failures.first()
+    }
+
+    /// The reason why the run has no verdict, if the host could not complete it.
+    pub(crate) fn abandoned(&self) -> Option<&str> {
+        self.report.diagnostics.abandoned.as_deref()
     }
 
     /// Whether a replay line with this configuration was written for this test.

@@ -146,6 +146,7 @@ impl Selection {
     pub(super) fn configure(&self, core: &mut WorldState, request: &Request, has_containers: bool) {
         let mut site_faults = self.chaos.as_ref().map(Chaos::site_faults).unwrap_or_default();
         site_faults.crashes = self.faults.stall_crashes();
+        core.programs.limit = request.limit;
         core.chaos_time = self.length.or(self.duration());
         core.programs.sites = CodeSites::new(request.seed, site_faults, request.is_survey);
         core.kernel.progress.seen.steps = self.has_plain_answers.then(BTreeMap::new);

@@ -2,6 +2,7 @@
 
 mod executable;
 mod inputs;
+mod limits;
 mod lines;
 mod member;
 mod neighbors;

@@ -144,7 +144,7 @@ impl Reporter {
                     }
                 }
                 Report::GeneratedCode => {
-                    self.providers.note_uncontrolled("generated code, which can see the CPU of the host")
+                    self.providers.note_uncontrolled("generated code, which can see the CPU of the host");
                 }
                 Report::Discarded(signal) => _ = self.discarded.insert(signal),
                 Report::File(path) => {

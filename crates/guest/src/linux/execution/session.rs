@@ -11,6 +11,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use super::inputs::Inspected;
+use super::limits::Limits;
 use super::member::{Interruption, Member};
 use super::neighbors::LockTable;
 use super::sdk::Receiver;
@@ -31,6 +32,7 @@ use crate::settings::Main;
 struct Session {
     process: Process,
     setup: Setup,
+    limits: Limits,
     members: BTreeMap<ProgramId, Member>,
     /// Programs whose runs have ended, and that the kernel must still kill.
     doomed: Vec<ProgramId>,
@@ -61,6 +63,7 @@ pub(super) async fn run(main: Main<Entry>, inbox: Rc<Inbox>, mut locks: LockTabl
     let container = job.container.clone();
     let (mut member, settings, host) = Member::new(&main, job, slot, &providers);
     let sites = matches!(main, Main::Executable(_)).then(Sites::new).flatten();
+    let limits = Limits::new(&settings.service);
     let started = async {
         let mut setup = Setup::new(&main, &settings, container.is_some(), &providers, host)?;
         let mut start = setup.prepare(&main, &settings, &mut member, container.as_deref(), &inbox).await?;
@@ -72,6 +75,7 @@ pub(super) async fn run(main: Main<Entry>, inbox: Rc<Inbox>, mut locks: LockTabl
     let (process, setup, id) = match started.await {
         Ok(started) => started,
         Err(error) => {
+            limits.judge_start(&error);
             let error = member.reporter.fail(error);
             return member.fail(error);
         }
@@ -84,6 +88,7 @@ pub(super) async fn run(main: Main<Entry>, inbox: Rc<Inbox>, mut locks: LockTabl
     Session {
         process,
         setup,
+        limits,
         members,
         doomed,
         locks,
@@ -103,7 +108,7 @@ impl Session {
     /// Commands that still run at the end are lost.
     async fn serve(mut self) {
         while self.has_programs() {
-            let Ok(turn) = self.process.receive() else { return self.lose() };
+            let Some(turn) = self.limits.receive(&self.process) else { return self.lose() };
             if let Some(locks) = turn.locks {
                 self.locks.publish(locks);
             }
@@ -156,8 +161,8 @@ impl Session {
                 }
                 Step::Describe(_) | Step::Memory(_) | Step::End(_) => continue,
             };
-            if let Err(error) = self.process.send(&reply) {
-                return self.fail_all(&error);
+            if self.process.send(&reply).is_err() {
+                return self.lose();
             }
         }
     }
@@ -287,6 +292,7 @@ impl Session {
                 Some(Reply::Join(Box::new(start), self.answer(Vec::new())))
             }
             Err(error) => {
+                self.limits.judge_start(&error);
                 let error = member.reporter.fail(error);
                 member.fail(error);
                 None
@@ -331,13 +337,22 @@ impl Session {
         }
     }
 
-    /// Ends all runs after the process has ended without a last turn.
+    /// Ends all runs after the process has ended without a last turn, or if the run is abandoned.
     fn lose(mut self) {
         let status = match self.process.kill() {
             Ok(status) => status,
-            Err(error) => return self.fail_all(&error),
+            Err(error) => {
+                self.limits.judge_loss(Some(libc::SIGKILL), true);
+                return self.fail_all(&error);
+            }
         };
         let of_child = status.code().map(|code| code - SIGNAL_EXIT_CODES).filter(|signal| *signal > 0);
+        match status.code().and_then(sys::Shortage::of_exit_code) {
+            Some(shortage) => self.limits.abandon_for(shortage),
+            None => {
+                self.limits.judge_loss(status.signal().or(of_child), self.setup.personality.has_processes);
+            }
+        }
         for member in self.members.into_values() {
             member.lose(status.signal().or(of_child), status.code() == Some(OVERFLOW_EXIT_CODE));
         }

@@ -294,6 +294,7 @@ fn identity(settings: &Settings, host: &Host, account: Account) -> Result<Identi
         domain_name: settings.service.domain_name.clone(),
         directory_order: settings.directory_order.unwrap_or(host.directory_seed),
         address_layout: settings.address_layout,
+        memory_limit: settings.service.memory_limit.map(|it| [it.bytes, it.with_swap - it.bytes]),
     })
 }
 

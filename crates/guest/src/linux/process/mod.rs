@@ -40,6 +40,8 @@ struct Process {
     kernel: Kernel,
     page_caches: PageCaches,
     link: Link,
+    /// Number of ticks of the CPU timers of all processes.
+    ticks: u64,
     machine: Machine,
     parkers: BTreeMap<ThreadId, Arc<Parker<ProcessRef>>>,
     /// The order for the fiber that runs next.
@@ -116,6 +118,7 @@ pub(crate) fn start(link: Link, start: &Start, machine: Machine) {
         kernel,
         page_caches: PageCaches::default(),
         link,
+        ticks: 0,
         machine,
         parkers: BTreeMap::new(),
         wake_reason: WakeReason::Run,
@@ -183,6 +186,17 @@ pub(crate) fn report(report: Report) {
 pub(crate) fn report_bytes(count: usize, bytes: Report) {
     report(bytes);
     count_output(count);
+}
+
+/// Lets the node check the limits of the run now and then, also within a turn.
+pub(crate) fn note_tick() {
+    const TICKS_PER_HEARTBEAT: u64 = 4;
+    with(|process| {
+        process.ticks += 1;
+        if process.ticks.is_multiple_of(TICKS_PER_HEARTBEAT) {
+            process.link.send_heartbeat();
+        }
+    });
 }
 
 /// Gets a random choice from the simulator.

@@ -40,6 +40,8 @@ pub struct RunEnd {
     pub hash: u64,
     /// The message of the first failure.
     pub failure: Option<String>,
+    /// Whether that only says why the run has no verdict.
+    pub is_abandoned: bool,
 }
 
 impl Original {
@@ -104,7 +106,12 @@ impl Original {
 impl RunEnd {
     fn of(outcome: &Outcome) -> Self {
         let failure = outcome.failure().map(ToString::to_string);
-        Self { time: outcome.simulated_time(), hash: outcome.report.hash, failure }
+        Self {
+            time: outcome.simulated_time(),
+            hash: outcome.report.hash,
+            failure,
+            is_abandoned: outcome.abandoned().is_some(),
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::assertions::PortableChecks;
 use crate::campaign::shrink::DEFAULTED;
 use crate::failure::Failure;
+use crate::failure::limit::Limit;
 use crate::kernel::fault_log::{FaultFamily, FaultLog};
 use crate::kernel::trace::Keep;
 use crate::random::choice::{ChoiceKey, FAMILIES, Tape};
@@ -28,6 +29,7 @@ pub(super) struct Job {
     disk_salt: u64,
     is_survey: bool,
     keeps_tape: bool,
+    limit: Limit,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -77,6 +79,7 @@ impl Job {
             until_event: None,
             listener: None,
             forbids_snapshot: false,
+            limit,
             snapshotter: None,
         } = *request
         else {
@@ -94,6 +97,7 @@ impl Job {
             disk_salt,
             is_survey,
             keeps_tape,
+            limit,
         })
     }
 
@@ -107,6 +111,7 @@ impl Job {
             disk_salt: self.disk_salt,
             is_survey: self.is_survey,
             keeps_tape: self.keeps_tape,
+            limit: self.limit,
             ..Request::of_seed(self.seed)
         }
     }

@@ -7,6 +7,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use super::message::{Job, Reply, Results, receive, send};
 use super::worker::{Snapshots, Worker};
 use crate::campaign::progress::print_now;
+use crate::failure::limit::is_stop_requested;
 use crate::run::request::{Outcome, Request, Scenario};
 
 pub(super) struct Pool<'a> {
@@ -39,7 +40,8 @@ impl<'a> Pool<'a> {
 
     /// Makes all further runs in this process. Prints the first reason.
     pub(super) fn stop_using(&self, reason: &str) {
-        if self.idle().take().is_some() {
+        // Ctrl-C also reaches the processes of the workers.
+        if self.idle().take().is_some() && !is_stop_requested() {
             print_now(format_args!(
                 "warning: each run now starts the system itself, without snapshots: {reason}"
             ));

@@ -47,17 +47,23 @@ pub(super) fn explain<R>(
     let known = run.shrunk.as_ref().map_or(&run.failures, |shrunk| &shrunk.failures);
     let is_divergence = matches!(known.first(), Some(Failure::Divergence(_)));
     let mut heading = heading(run);
-    if outcome.report.hash != run.hash && !is_divergence {
+    let is_partial = outcome.abandoned().is_some() || run.is_abandoned;
+    if is_partial {
+        heading.push_str("  this report has only a part of the run\n");
+    } else if outcome.report.hash != run.hash && !is_divergence {
         heading.push_str("  the run differed when it was repeated for this report\n");
         compare_with_repetitions(scenario, &request, &mut outcome, SEARCH_ATTEMPTS, None);
     }
-    let failures =
-        if is_divergence || outcome.failure().is_none() { known } else { &outcome.report.failures };
+    let failures = if is_divergence || is_partial || outcome.failure().is_none() {
+        known
+    } else {
+        &outcome.report.failures
+    };
     let explanation = Explanation::new(&outcome, failures);
     let again = |keep| scenario.run(&Request { keep, ..request.clone() });
-    let mut body = explanation.text(is_worth_source_lines(&outcome).then_some(&again));
+    let mut body = explanation.text((!is_partial && is_worth_source_lines(&outcome)).then_some(&again));
     let _ = writeln!(body, "  ended at {}, event {}", outcome.report.ended_at, outcome.report.events);
-    let disk_model = disk_model_text(scenario, &run.replay, &outcome, run.shrunk.is_some());
+    let disk_model = disk_model_text(scenario, &run.replay, &outcome, run.shrunk.is_some() && !is_partial);
     finish(Parts { heading, body, disk_model }, &explanation)
 }
 

@@ -107,6 +107,9 @@ impl Campaign<'_> {
 
     /// Saves a run in the regression file. Then shrinks it, and replaces it with the shrunk run.
     fn explain(&mut self, run: &mut FailedRun, is_saved: bool) {
+        if run.is_abandoned {
+            return;
+        }
         let (first, what_failed) = (run.replay.clone(), run.failures[0].to_string());
         let file = self.plan.regressions.as_deref().filter(|_| !is_saved);
         let added = file.filter(|path| {

@@ -26,11 +26,12 @@ use crate::campaign::run_twice::{compare_with_repetitions, run_twice};
 use crate::campaign::search::explain::Causes;
 use crate::campaign::search::outlines::{Lengths, Starts};
 use crate::campaign::search::schedule::Schedule;
-use crate::campaign::stopwatch::WallTimer;
+use crate::campaign::stopwatch::{Stopwatch, WallTimer};
 use crate::campaign::{CampaignPlan, CampaignReport, FailedRun, IterationControl, SeedReport};
 use crate::failure::Failure;
 use crate::failure::diagnostics::WARNINGS_MAX;
 use crate::failure::known::Known;
+use crate::failure::limit::is_stop_requested;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
@@ -50,12 +51,14 @@ pub(crate) fn run(plan: &CampaignPlan, scenario: &dyn Scenario) -> CampaignRepor
 }
 
 /// The runs that precede the search of a Compose file.
-pub(crate) struct Prelude {
+pub(crate) struct Prelude<'a> {
     pub(crate) without_faults: Outcome,
     pub(crate) lengths: Lengths,
+    /// The search lets it run only while it makes new runs.
+    pub(crate) stopwatch: &'a Stopwatch,
 }
 
-impl Prelude {
+impl Prelude<'_> {
     fn schedule(&self, master_seed: u64) -> Schedule {
         let counts = &self.without_faults.parts.settings;
         let mut schedule =
@@ -70,15 +73,18 @@ impl Prelude {
 pub(crate) fn run_after(
     plan: &CampaignPlan,
     scenario: &dyn Scenario,
-    prelude: Option<Prelude>,
+    prelude: Option<Prelude<'_>>,
 ) -> CampaignReport {
+    let whole_time = Stopwatch::default();
+    whole_time.set_running(true);
     let mut campaign = Campaign {
         plan,
         scenario,
         report: CampaignReport::default(),
         plateau: 0,
         reached: 0,
-        timer: WallTimer::start(),
+        stopwatch: prelude.as_ref().map_or(&whole_time, |prelude| prelude.stopwatch),
+        is_command: prelude.is_some(),
         cpu_time: Duration::ZERO,
         causes: Causes::default(),
         schedule: prelude.as_ref().map_or_else(
@@ -101,7 +107,9 @@ struct Campaign<'a> {
     /// Number of runs in a row that reached nothing new, and number of sites that were reached so far.
     plateau: usize,
     reached: usize,
-    timer: WallTimer,
+    stopwatch: &'a Stopwatch,
+    /// Whether the command `samestep` makes the search. It then collects the abandoned runs. They fail a Rust test.
+    is_command: bool,
     /// The CPU time of the runs so far, without shrinking.
     cpu_time: Duration,
     causes: Causes,
@@ -118,6 +126,7 @@ impl Campaign<'_> {
         if let Some(outcome) = start {
             self.take_without_faults(outcome)?;
         }
+        self.stopwatch.set_running(true);
         self.run_seeds()?;
         if self.plan.has_baseline && self.report.is_compose() {
             self.take_without_faults(self.scenario.run(&Request::without_faults()))?;
@@ -186,7 +195,7 @@ impl Campaign<'_> {
             run_in_order(generation.len(), plan.jobs, run, |index, (outcome, cost)| {
                 made += 1;
                 let replay = &generation[index];
-                let excused = outcome.cause().and_then(|cause| {
+                let excused = outcome.cause().filter(|_| outcome.abandoned().is_none()).and_then(|cause| {
                     self.schedule.corpora.sites.excuse(
                         scenario,
                         replay,
@@ -195,7 +204,9 @@ impl Campaign<'_> {
                     )
                 });
                 let (replay, outcome) = excused.unwrap_or_else(|| (replay.clone(), outcome));
-                self.schedule.learn(&replay, &outcome);
+                if outcome.abandoned().is_none() {
+                    self.schedule.learn(&replay, &outcome);
+                }
                 // The other runs with that start would only repeat its failure.
                 let is_start_broken = outcome.report.is_in_setup && replay.outline().start.is_some();
                 self.schedule.starts.iter_mut().filter(|_| is_start_broken).for_each(Starts::change_start);
@@ -252,8 +263,9 @@ impl Campaign<'_> {
 
     fn has_enough(&mut self) -> bool {
         match self.plan.control {
+            _ if is_stop_requested() => true,
             IterationControl::FixedCount(_) => false,
-            IterationControl::TimeLimit(limit) => self.timer.elapsed() >= limit,
+            IterationControl::TimeLimit(limit) => self.stopwatch.elapsed() >= limit,
             IterationControl::CpuTimeLimit(limit) => self.cpu_time >= limit,
             IterationControl::UntilAllSometimesReached(_) => all_sometimes_reached(&self.report.checks),
             IterationControl::UntilCoverageStable { plateau_seeds, .. } => {
@@ -293,6 +305,10 @@ impl Campaign<'_> {
 
     /// Adds a run to the report. Returns `Break` if no more runs may follow.
     fn take(&mut self, mut outcome: Outcome, cost: Cost, replay: &Replay, is_saved: bool) -> ControlFlow<()> {
+        let is_abandoned = outcome.abandoned().is_some();
+        if is_abandoned && self.is_command {
+            return ControlFlow::Continue(());
+        }
         let is_new = outcome.cause().is_some_and(|cause| !self.report.causes.contains_key(&cause));
         if is_new && outcome.source == Source::Snapshot {
             compare_with_repetitions(self.scenario, &replay.request(), &mut outcome, 1, None);
@@ -347,6 +363,7 @@ impl Campaign<'_> {
             inputs,
             cause,
             is_first: false,
+            is_abandoned,
             rank: report.rank,
         };
         self.take_failure(run, is_saved);

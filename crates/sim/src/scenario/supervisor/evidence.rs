@@ -41,6 +41,8 @@ pub enum Doubt {
     NoDriver,
     BriefClients,
     Starved,
+    Abandoned,
+    Stopped,
 }
 
 impl Evidence {
@@ -114,7 +116,9 @@ impl fmt::Display for Doubt {
             }
             Self::NoDriver => "no driver has ended in any run. If they do not hang, raise `x-samestep.duration`",
             Self::BriefClients => "in each run, the clients ended in the first tenth of the faults",
-            Self::Starved => "the system did almost no work while faults acted. The warning says what to change",
+Self::Abandoned => "some runs were abandoned, so they have no verdict",
+Self::Stopped => "a signal stopped the search before its end",
+Self::Starved => "the system did almost no work while faults acted. The warning says what to change",
         })
     }
 }

@@ -8,6 +8,7 @@ use samestep_provider_traits::simulator::{ProgramEnd, ProgramId, SignalledEnd};
 
 use super::code_sites::CodeSites;
 use super::sdk::Sdk;
+use crate::failure::limit::Limit;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
 use crate::random::stream::Stream;
@@ -32,6 +33,9 @@ pub(crate) struct Programs {
     /// Whether a shutdown has gone on where replay lines before version 6 had a kill.
     pub(crate) has_waited_for_grace: bool,
     pub(crate) sdk: Sdk,
+    pub(crate) limit: Limit,
+    /// The real time that the programs of each node have taken.
+    pub(crate) busy: BTreeMap<Option<NodeId>, Duration>,
     pub(crate) sites: CodeSites,
     /// The nodes that have started a program, in any boot.
     hosts: BTreeSet<NodeId>,

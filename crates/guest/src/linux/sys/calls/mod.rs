@@ -166,7 +166,7 @@ fn require_executable(call: &str) {
 /// The error number of a call that the kernel made on the machine.
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
 fn errno(error: Error) -> Errno {
-    error.raw_os_error().unwrap_or(libc::EIO)
+    error.raw_os_error().map_or(libc::EIO, super::machine::shortage::screen)
 }
 
 /// The flags that calls which make a descriptor have in common.

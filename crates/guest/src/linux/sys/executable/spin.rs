@@ -102,6 +102,7 @@ pub(super) fn abandon() {
 /// A search takes several ticks, and a compiler computes that long between most of its calls. So each search doubles
 /// the ticks before the next one, until one finds a cycle.
 pub(super) fn tick(was_stepping: bool) {
+    process::note_tick();
     let (calls, before) = (dispatch::calls(), PROGRESS.get());
     let now = if calls == before.calls {
         Progress { ticks: before.ticks + 1, ..before }

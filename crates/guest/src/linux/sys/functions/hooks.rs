@@ -67,7 +67,7 @@ fn create_thread(new: &NewThread) -> Option<i32> {
             // SAFETY: no thread was started that could own it.
             drop(unsafe { Box::from_raw(pending) });
         }
-        error
+        crate::linux::sys::machine::shortage::screen(error)
     };
     Some(dispatch::in_kernel(create))
 }

@@ -10,6 +10,7 @@ use rustix::process::{
 use rustix::thread::futex;
 
 use super::memory::forward_to_host;
+use super::shortage::Shortage;
 use crate::linux::wire::Errno;
 
 /// The futex word on which a process waits for its turn. It is in the shared heap.
@@ -66,6 +67,9 @@ pub(in crate::linux::sys) fn supervise() -> io::Result<()> {
     while signal == 0
         && let Ok(Some((_, status))) = wait(WaitOptions::empty())
     {
+        if let Some(shortage) = status.exit_status().and_then(Shortage::of_exit_code) {
+            exit(shortage as i32);
+        }
         signal = status.terminating_signal().unwrap_or(0);
     }
     exit(SIGNAL_EXIT_CODES + signal)

@@ -87,14 +87,12 @@ fn is_backed(address: u64) -> bool {
 
 /// A copy of an executable's readable bytes at `address`, up to `limit`.
 pub(in crate::linux::sys) fn read(address: u64, limit: usize) -> Vec<u8> {
-    match accessible(address, limit, libc::PROT_READ) {
-        0 => Vec::new(),
-        // SAFETY: the bytes are readable, and the program does not run.
-        length => {
-            unsafe { std::slice::from_raw_parts(ptr::with_exposed_provenance(address as usize), length) }
-                .to_vec()
-        }
+    let length = accessible(address, limit, libc::PROT_READ);
+    if length == 0 {
+        return Vec::new();
     }
+    // SAFETY: the bytes are readable, and the program does not run.
+    unsafe { std::slice::from_raw_parts(ptr::with_exposed_provenance(address as usize), length) }.to_vec()
 }
 
 /// # Safety
@@ -306,10 +304,15 @@ pub(in crate::linux::sys) unsafe fn forward_to_host(number: i64, given: &[u64]) 
     let mut all = [0; 6];
     all[..given.len()].copy_from_slice(given);
     // SAFETY: the caller guarantees this.
-    match unsafe { libc::syscall(number, all[0], all[1], all[2], all[3], all[4], all[5]) } {
-        -1 => Err(Error::last_os_error().raw_os_error().unwrap_or(libc::EIO)),
-        result => Ok(result.cast_unsigned()),
+    let result = unsafe { libc::syscall(number, all[0], all[1], all[2], all[3], all[4], all[5]) };
+    if result != -1 {
+        return Ok(result.cast_unsigned());
     }
+    let errno = Error::last_os_error().raw_os_error().unwrap_or(libc::EIO);
+    // The address space has checked these calls, so only a limit of the host can refuse memory.
+    let is_checked = is_managed()
+        && matches!(number, libc::SYS_mmap | libc::SYS_mremap | libc::SYS_mprotect | libc::SYS_munmap);
+    Err(if is_checked || number == libc::SYS_clone { super::shortage::screen(errno) } else { errno })
 }
 
 /// The pages of a range that an executable may map.

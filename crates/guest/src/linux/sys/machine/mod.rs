@@ -9,6 +9,7 @@ pub(super) mod cpu;
 pub(super) mod fibers;
 pub(super) mod hosts;
 pub(super) mod memory;
+pub(super) mod shortage;
 pub(super) mod vdso;
 
 use std::sync::OnceLock;

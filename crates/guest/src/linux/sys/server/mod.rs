@@ -144,7 +144,8 @@ fn serve() {
                     id => id,
                 }
             }
-            (Request::Start, None) => -libc::EINVAL,
+            // Linux drops the descriptors that a process has no space for.
+            (Request::Start, None) => -libc::EMFILE,
             (Request::Kill(id), _) => kill(id),
         };
         let cpu_micros = reaped_cpu_micros().saturating_sub(cpu_micros_before);
@@ -196,7 +197,7 @@ fn kill(id: i32) -> i32 {
     // The id of a process that is not yet reaped cannot belong to another one. A branch may have reaped it.
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     if waitid(WaitId::Pid(id), options).is_err() {
-        return 0;
+        return libc::SIGKILL;
     }
     let _gone = kill_process(id, Signal::KILL);
     let has_group = kill_process_group(id, Signal::KILL).is_ok();

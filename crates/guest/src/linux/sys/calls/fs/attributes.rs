@@ -75,7 +75,12 @@ pub(crate) fn statx(
 }
 
 pub(crate) fn statfs(path: Text, status: Ptr<[u64; 15]>) -> Result<(), Errno> {
-    Path::at(Fd::CWD, path)?.stat(Follow::Yes).and_then(|_| status.write(file_system()?))
+    let (_, path) = Path::at(Fd::CWD, path)?.stat(Follow::Yes)?;
+    let mut fields = file_system()?;
+    if path.absolute().starts_with(b"/sys/fs/cgroup") {
+        fields[0] = libc::CGROUP2_SUPER_MAGIC.cast_unsigned();
+    }
+    status.write(fields)
 }
 
 pub(crate) fn fstatfs(fd: Fd, status: Ptr<[u64; 15]>) -> Result<(), Errno> {

@@ -27,7 +27,7 @@ pub(crate) fn memfd_create(name: Text, flags: Flags) -> Result<i32, Errno> {
 
 pub(crate) fn create_memory_file(mode: u32) -> Result<Arc<MemoryFile>, Errno> {
     let file = rustix::fs::memfd_create("shared memory", MemfdFlags::CLOEXEC)
-        .map_err(rustix::io::Errno::raw_os_error)?
+        .map_err(|error| errno(error.into()))?
         .into();
     let now = with_kernel(|kernel| kernel.clocks().wall);
     let status = with_kernel(|kernel| Stat {

@@ -6,7 +6,6 @@ pub(super) mod users;
 
 use super::arguments::{Flags, Plain, Ptr};
 use super::time::read_clock;
-use crate::linux::kernel::MEMORY_BYTES;
 use crate::linux::process::with_kernel;
 use crate::linux::wire::Errno;
 
@@ -24,7 +23,10 @@ pub(super) fn uname(names: Ptr<[[u8; 65]; 6]>) -> Result<(), Errno> {
 pub(super) fn sysinfo(info: Ptr<libc::sysinfo>) -> Result<(), Errno> {
     let mut fields = libc::sysinfo::zeroed();
     fields.uptime = read_clock(libc::CLOCK_BOOTTIME).as_secs().cast_signed();
-    (fields.totalram, fields.freeram, fields.mem_unit, fields.procs) = (MEMORY_BYTES, MEMORY_BYTES, 1, 1);
+    fields.totalram = with_kernel(|kernel| kernel.node.identity.memory_bytes());
+    fields.freeram = fields.totalram;
+    fields.mem_unit = 1;
+    fields.procs = 1;
     info.write(fields)
 }
 

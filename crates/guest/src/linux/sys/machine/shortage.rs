@@ -1,0 +1,33 @@
+//! Ends a node whose host lacks a resource. The error must not reach a program, which would take the blame.
+
+use crate::linux::wire::Errno;
+
+/// The number is the exit code of the node's process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shortage {
+    Processes = 112,
+    Memory,
+    Descriptors,
+}
+
+impl Shortage {
+    /// The cause of an error of the host, unless it would occur on any machine.
+    pub(crate) const fn of_errno(errno: Errno) -> Option<Self> {
+        match errno {
+            libc::EAGAIN => Some(Self::Processes),
+            libc::ENOMEM | libc::ENOSPC => Some(Self::Memory),
+            libc::EMFILE | libc::ENFILE | libc::ETOOMANYREFS => Some(Self::Descriptors),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn of_exit_code(code: i32) -> Option<Self> {
+        [Self::Processes, Self::Memory, Self::Descriptors].into_iter().find(|it| *it as i32 == code)
+    }
+}
+
+/// Returns an error of the host, unless it is a shortage.
+pub(in crate::linux::sys) fn screen(errno: Errno) -> Errno {
+    // SAFETY: _exit(2) has no conditions.
+    Shortage::of_errno(errno).map_or(errno, |shortage| unsafe { libc::_exit(shortage as i32) })
+}
