@@ -117,11 +117,11 @@ pub(super) const SERVICE: Keys = Keys {
     honoured: "image build command entrypoint environment env_file working_dir user depends_on healthcheck \
                volumes tmpfs configs secrets restart stop_signal stop_grace_period hostname domainname \
                container_name links networks network_mode extra_hosts scale deploy profiles extends init \
-               group_add post_start",
+               group_add post_start mem_limit memswap_limit",
     ignored: "ports expose mac_address labels label_file annotations logging attach develop platform \
               pull_policy pull_refresh_after isolation runtime cgroup cgroup_parent userns_mode \
               blkio_config cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime \
-              cpu_shares cpus cpuset mem_limit mem_reservation mem_swappiness memswap_limit \
+              cpu_shares cpus cpuset mem_reservation mem_swappiness \
               oom_kill_disable oom_score_adj pids_limit shm_size storage_opt ulimits",
     warned: &[
         ("cap_add cap_drop privileged security_opt", "all nodes have the same privileges"),
@@ -148,8 +148,8 @@ pub(super) const DEPENDENCY: Keys = Keys::new("condition required", "restart");
 pub(super) const HEALTHCHECK: Keys =
     Keys::new("test disable interval timeout retries start_period start_interval", "");
 pub(super) const DEPLOY: Keys = Keys::new(
-    "replicas restart_policy",
-    "mode endpoint_mode labels placement resources rollback_config update_config",
+    "replicas resources restart_policy",
+    "mode endpoint_mode labels placement rollback_config update_config",
 );
 pub(super) const RESTART_POLICY: Keys = Keys::new("condition max_attempts", "delay window");
 pub(super) const ATTACHMENT: Keys = Keys {

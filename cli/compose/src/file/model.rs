@@ -58,6 +58,7 @@ pub(crate) struct Service {
     pub(crate) container_name: Option<String>,
     /// The names that Docker gives its networks. There is at least one.
     pub(crate) networks: Vec<String>,
+    pub(crate) memory_limit: Option<samestep_guest::service::MemoryLimit>,
     /// Whether an init process runs before its program.
     pub(crate) has_init: bool,
     /// Further DNS names, from `container_name`, `hostname`, `links` and the networks.

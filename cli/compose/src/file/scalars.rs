@@ -5,6 +5,24 @@ use std::time::Duration;
 
 use super::error::{Location, Result, quote};
 
+/// Parses a size of Docker, whose units are powers of 1,024. `-1` means no limit.
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "the number has no sign, and the cast saturates"
+)]
+pub(super) fn parse_bytes(text: &str) -> Option<u64> {
+    if text == "-1" {
+        return Some(u64::MAX);
+    }
+    let (number, unit) =
+        text.split_at(text.find(|it: char| !it.is_ascii_digit() && it != '.').unwrap_or(text.len()));
+    let unit = unit.trim().to_ascii_lowercase();
+    let prefix = unit.strip_suffix("ib").or(unit.strip_suffix('b')).unwrap_or(&unit);
+    let (power, _) = (0..).zip(["", "k", "m", "g", "t", "p"]).find(|(_, name)| *name == prefix)?;
+    Some((number.parse::<f64>().ok()? * 1024_f64.powi(power)) as u64)
+}
+
 /// Returns the number on Linux of a signal such as `SIGTERM`, `term`, `15` or `SIGRTMIN+3`.
 pub(crate) fn parse_signal(text: &str) -> Option<u8> {
     if let Ok(number) = text.parse() {

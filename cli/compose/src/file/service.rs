@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use samestep_guest::service::MemoryLimit;
 use samestep_sim::command::Restart;
 
 use super::context::Context;
 use super::error::{Result, quote};
 use super::mounts::Mounts;
 use super::node::{NODE_BYTES, Node, Value};
-use super::scalars::{check_name, clean_path, split_command};
+use super::scalars::{check_name, clean_path, parse_bytes, split_command};
 use super::{Healthcheck, Hook, Service, dotenv, keys, parse_signal};
 
 /// Returns the service without its dependencies, aliases and address.
@@ -41,6 +42,7 @@ pub(super) fn read(
         container_name: text("container_name")?,
         networks: Vec::new(),
         has_init: context.or_default(node.boolean_of("init", false))?,
+        memory_limit: memory_limit(context, node),
         aliases: Vec::new(),
         address: None,
         entrypoint: words("entrypoint")?,
@@ -78,6 +80,24 @@ pub(super) fn read(
 /// See [`File::separator`](super::File::separator).
 pub(super) fn separator(context: &Context) -> char {
     if context.is_on("COMPOSE_COMPATIBILITY") { '_' } else { '-' }
+}
+
+/// Without `memswap_limit`, Docker allows as much swap as memory. Releases ignored these keys, so no value is an error.
+fn memory_limit(context: &Context, service: &Node) -> Option<MemoryLimit> {
+    let bytes_at = |path: &[&str]| {
+        let node = path.iter().try_fold(service, |node, key| node.get(key)).filter(|node| !node.is_off())?;
+        let bytes = node.text().ok().and_then(parse_bytes);
+        if bytes.is_none() {
+            context.warn(&node.at, "this limit is ignored: expected a size such as `512m` or `1.5g`");
+        }
+        bytes.filter(|bytes| *bytes > 0)
+    };
+    let bytes = bytes_at(&["deploy", "resources", "limits", "memory"]).or_else(|| bytes_at(&["mem_limit"]));
+    let bytes = bytes.filter(|bytes| *bytes < u64::MAX)?;
+    Some(MemoryLimit {
+        bytes,
+        with_swap: bytes_at(&["memswap_limit"]).unwrap_or(bytes.saturating_mul(2)).max(bytes),
+    })
 }
 
 fn hooks(context: &Context, service: &Node) -> Result<Vec<Hook>> {

@@ -120,6 +120,7 @@ impl Container {
             mounts,
             remote_disks: disks.map(|disk| Rc::new(disk) as Rc<dyn Any>).collect(),
             stop_signal: plan.stop_signal,
+            memory_limit: plan.service.memory_limit,
             has_init,
             domain_name: plan.service.domainname.clone(),
             ..self.service_of(&plan.user)
