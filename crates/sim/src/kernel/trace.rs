@@ -246,6 +246,8 @@ struct Kept {
     events: Vec<TraceEvent>,
     /// Maximum number of `events`. Beyond it, the oldest nine tenths are dropped at once.
     events_max: usize,
+    /// The memory of the lines of output among them.
+    output_bytes: usize,
     /// The numbers of the events whose bytes are kept.
     moves: Range<u64>,
     payloads: Payloads,
@@ -254,6 +256,36 @@ struct Kept {
 
 /// The bytes that events moved, by event number: at most [`PAYLOAD_BYTES_MAX`] for each event.
 pub(crate) type Payloads = BTreeMap<u64, Vec<u8>>;
+
+impl Kept {
+    #[cold]
+    fn drop_old_output(&mut self) {
+        self.output_bytes = self.events.iter().map(|event| output_bytes(&event.what)).sum();
+        self.events.retain(|event| {
+            let dropped =
+                if self.output_bytes > OUTPUT_BYTES_MAX / 2 { output_bytes(&event.what) } else { 0 };
+            self.output_bytes -= dropped;
+            dropped == 0
+        });
+    }
+}
+
+/// The name of the notes that hold lines of output.
+pub(crate) const OUTPUT: &str = "output";
+/// The memory that the kept output of a run may take.
+pub(crate) const OUTPUT_BYTES_MAX: usize = 24 << 20;
+
+/// The memory of a kept line.
+pub(crate) const fn line_bytes(line: &str) -> usize {
+    line.len() + 128
+}
+
+fn output_bytes(event: &Traced) -> usize {
+    match event {
+        Traced::Note { name, value } if name == OUTPUT => line_bytes(value),
+        _ => 0,
+    }
+}
 
 impl Trace {
     /// A trace that keeps the data selected by `keep`, and all events if the test wants them.
@@ -281,6 +313,7 @@ impl Trace {
             moves: if window.end - window.start <= PAYLOADS_MAX { window.clone() } else { 0..0 },
             window: if wants_events { 0..u64::MAX } else { window },
             events: Vec::new(),
+            output_bytes: 0,
             events_max,
             payloads: BTreeMap::new(),
             waits,
@@ -322,6 +355,10 @@ impl Trace {
         if let Some(kept) = &mut self.kept {
             if kept.events.len() == kept.events_max {
                 kept.events.drain(..kept.events_max - kept.events_max / 10);
+            }
+            kept.output_bytes += output_bytes(&what);
+            if kept.output_bytes > OUTPUT_BYTES_MAX && kept.events_max < usize::MAX {
+                kept.drop_old_output();
             }
             kept.events.push(TraceEvent { number: self.count - 1, time, node, task, what });
         }

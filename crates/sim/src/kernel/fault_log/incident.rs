@@ -1,7 +1,7 @@
 //! The facts from which a report tells the story of a run.
 //!
 //! Incidents are not events: they change no hash and make no decision. They are recorded only if the log keeps its
-//! faults, and none is dropped from a long run.
+//! faults, and a long run drops only [output](super::output).
 
 use std::fmt;
 use std::path::PathBuf;
@@ -121,7 +121,7 @@ impl<E> Kernel<E> {
             if let Some(OnIncident(hook)) = &mut self.on_incident {
                 hook(&incident);
             }
-            self.faults.incidents.push(incident);
+            self.faults.add_incident(incident);
         }
     }
 

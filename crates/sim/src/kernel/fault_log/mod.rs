@@ -6,6 +6,7 @@
 
 pub(crate) mod effects;
 pub(crate) mod incident;
+pub(crate) mod output;
 
 use std::fmt;
 use std::ops::Range;
@@ -225,6 +226,8 @@ pub struct FaultLog {
     /// For each node, one bit per [`Effect`](effects::Effect).
     effects: Vec<u32>,
     incidents: Vec<Incident>,
+    /// The memory of the lines of output among them.
+    output_bytes: usize,
     /// The paths of disk events, with the numbers of those. Empty unless faults are kept.
     pub(crate) disk_paths: Vec<(u64, Arc<str>)>,
 }
@@ -237,6 +240,7 @@ impl FaultLog {
             events: None,
             effects: Vec::new(),
             incidents: Vec::new(),
+            output_bytes: 0,
             disk_paths: Vec::new(),
         }
     }
