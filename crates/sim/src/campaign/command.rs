@@ -144,6 +144,7 @@ impl Search {
     ) -> Result<Findings, Box<dyn Error>> {
         regressions::read_lines(&self.regressions)
             .map_err(|error| format!("{}: {}", self.regressions.display(), with_causes(&error)))?;
+        let directory = &FailureDirectory::for_search(output.directory.clone());
         let scenario = test_scenario(define);
         let timer = WallTimer::start();
         let mut start =
@@ -155,7 +156,7 @@ impl Search {
             );
         }
         if is_never_ready(&start) {
-            return Ok(never_ready(&mut start, output));
+            return Ok(never_ready(&mut start, output, directory));
         }
         start.report.trace = Vec::new();
         start.report.payloads.clear();
@@ -192,7 +193,7 @@ impl Search {
                 report = search(scenario.run(&Request::without_faults()));
             }
             let (is_stopped, abandoned) = (is_stop_requested(), scenario.end_search());
-            Findings { fails_without_faults, ..Findings::explained(&report, scenario, output) }
+            Findings { fails_without_faults, ..Findings::explained(&report, scenario, output, directory) }
                 .with_abandoned(abandoned, is_stopped)
         }))
     }
@@ -222,8 +223,12 @@ impl Search {
 
 impl Findings {
     /// Also writes the files of the causes.
-    fn explained(report: &CampaignReport, scenario: &dyn Scenario, output: &Output) -> Self {
-        let directory = FailureDirectory::for_search(output.directory.clone());
+    fn explained(
+        report: &CampaignReport,
+        scenario: &dyn Scenario,
+        output: &Output,
+        directory: &FailureDirectory,
+    ) -> Self {
         let unused_faults = unused_faults_text(report);
         let mut failures_by_cause: BTreeMap<&String, Vec<&Failure>> = BTreeMap::new();
         for run in &report.failed {
@@ -236,7 +241,7 @@ impl Findings {
                 explain(scenario, run, |parts, explanation| {
                     explained.text =
                         [parts.heading.as_str(), &explanation.brief(), &parts.disk_model].concat();
-                    explained.write(&(parts.whole() + &unused_faults), explanation, output, &directory);
+                    explained.write(&(parts.whole() + &unused_faults), explanation, output, directory);
                 });
             }
             let known_entry = Some(entry_for(&run.failures[0], &run.cause, &failures_by_cause[&run.cause]));
@@ -422,8 +427,8 @@ fn is_never_ready(outcome: &Outcome) -> bool {
 }
 
 /// This is most likely a mistake in the file, which needs no shrinking and is no regression.
-fn never_ready(outcome: &mut Outcome, output: &Output) -> Findings {
-    let run = explain_start(outcome, output, &FailureDirectory::for_search(output.directory.clone()));
+fn never_ready(outcome: &mut Outcome, output: &Output, directory: &FailureDirectory) -> Findings {
+    let run = explain_start(outcome, output, directory);
     let report =
         CampaignReport { runs: 1, checks: std::mem::take(&mut outcome.checks), ..CampaignReport::default() };
     Findings {

@@ -14,17 +14,25 @@ pub(crate) struct FailureDirectory {
     path: PathBuf,
     /// Precedes the number in the names of subdirectories.
     prefix: &'static str,
+    /// Each process that will write there has a shared lock on the directory.
+    lock: Option<File>,
 }
 
 impl FailureDirectory {
-    /// For the failures of a search. Removes the earlier failures of the test.
+    /// For the failures of a search. Removes the earlier failures of the test, unless another search still runs.
     pub(crate) fn for_search(path: PathBuf) -> Self {
-        Self { path, prefix: "" }.cleared()
+        let directory = Self { lock: File::open(&path).ok(), path, prefix: "" };
+        let is_in_use = directory.lock.as_ref().is_some_and(|file| {
+            lock(file, Lock::ExclusiveOrFail).is_err_and(|it| it.kind() == ErrorKind::WouldBlock)
+        });
+        let directory = if is_in_use { directory } else { directory.cleared() };
+        let _unless_unsupported = directory.lock.as_ref().map(|file| lock(file, Lock::Shared));
+        directory
     }
 
     /// For the failure of a single run. Removes that of the previous single run, and keeps those of the search.
     pub(crate) fn for_single_run(path: PathBuf) -> Self {
-        Self { path, prefix: "replay-" }.cleared()
+        Self { path, prefix: "replay-", lock: None }.cleared()
     }
 
     /// Errors are ignored: a directory that remains only makes the next failure get a higher number.
@@ -72,6 +80,30 @@ impl FailureDirectory {
             }
         }
     }
+}
+
+/// The ways to call flock(2).
+#[derive(Clone, Copy)]
+pub(crate) enum Lock {
+    Shared,
+    Exclusive,
+    ExclusiveOrFail,
+}
+
+#[cfg(target_os = "linux")]
+pub(crate) fn lock(file: &File, lock: Lock) -> io::Result<()> {
+    use rustix::fs::{FlockOperation, flock};
+    let operation = match lock {
+        Lock::Shared => FlockOperation::LockShared,
+        Lock::Exclusive => FlockOperation::LockExclusive,
+        Lock::ExclusiveOrFail => FlockOperation::NonBlockingLockExclusive,
+    };
+    Ok(flock(file, operation)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn lock(_: &File, _: Lock) -> io::Result<()> {
+    Err(ErrorKind::Unsupported.into())
 }
 
 /// Removes the files in the manifest, and then the directory if it is empty. Keeps a directory that the user renamed.
@@ -129,6 +161,11 @@ mod tests {
         fs::write(path("7/report.txt"), "mine").unwrap();
         FailureDirectory::for_single_run(path("")).write(&files);
         assert!(path("2/report.txt").exists() && path("replay-1/report.txt").exists());
+        if cfg!(target_os = "linux") {
+            drop(FailureDirectory::for_search(path("")));
+            assert!(path("2/report.txt").exists(), "the first search still runs");
+        }
+        drop(search);
         let search = FailureDirectory::for_search(path(""));
         let exists = |name| path(name).exists();
         assert_eq!(["1/notes.txt", "7/report.txt", "kept/report.txt"].map(exists), [true; 3]);

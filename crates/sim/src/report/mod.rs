@@ -15,7 +15,7 @@ mod timeline;
 mod words;
 
 pub(crate) use advice::Advice;
-pub(crate) use directory::{FailureDirectory, default_root, directory_name};
+pub(crate) use directory::{FailureDirectory, Lock, default_root, directory_name, lock};
 pub(crate) use explanation::Explanation;
 pub use export::{ExportedDisk, Shortfalls, prepare_export, write_entries};
 pub(crate) use export::{export, exported_disks};

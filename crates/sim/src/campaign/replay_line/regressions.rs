@@ -10,6 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::{Replay, ReplayParseError, parse_line};
 use crate::failure::escaped;
+use crate::report::{Lock, lock};
 
 /// A regression file could not be used.
 #[derive(Debug, thiserror::Error)]
@@ -50,12 +51,9 @@ pub(in crate::campaign) fn add(
     inputs: &Inputs,
     what_failed: &str,
 ) -> Result<bool, RegressionsError> {
-    let _alone = CHANGES.lock().unwrap_or_else(PoisonError::into_inner);
+    let _alone = exclude_others(path)?;
     if read(path)?.contains(replay) {
         return Ok(false);
-    }
-    if let Some(directory) = path.parent() {
-        fs::create_dir_all(directory)?;
     }
     let mut text = read_text(path)?.unwrap_or_else(|| HEAD.to_owned());
     if !text.ends_with('\n') {
@@ -74,7 +72,7 @@ pub(in crate::campaign) fn replace(
     inputs: &Inputs,
     what_failed: &str,
 ) -> Result<(), RegressionsError> {
-    let _alone = CHANGES.lock().unwrap_or_else(PoisonError::into_inner);
+    let _alone = exclude_others(path)?;
     let is_known = read(path)?.contains(replay);
     let text = read_text(path)?.ok_or_else(|| io::Error::from(ErrorKind::NotFound))?;
     let mut replaced = String::with_capacity(text.len());
@@ -88,6 +86,14 @@ pub(in crate::campaign) fn replace(
         }
     }
     Ok(write(path, &replaced)?)
+}
+
+/// Creates the file's directory, and keeps other threads and processes from changing the file.
+fn exclude_others(path: &Path) -> io::Result<impl Sized> {
+    let of_threads = CHANGES.lock().unwrap_or_else(PoisonError::into_inner);
+    let directory = path.parent().filter(|it| *it != Path::new("")).unwrap_or(Path::new("."));
+    fs::create_dir_all(directory)?;
+    Ok((of_threads, fs::File::open(directory).ok().filter(|file| lock(file, Lock::Exclusive).is_ok())))
 }
 
 /// The text of the file, or `None` if there is no file. Its lines end with LF or CRLF.
