@@ -185,7 +185,7 @@ impl<'a> Report<'a> {
     }
 
     fn failed_runs(&self) -> usize {
-        self.causes().map(|cause| cause.count).sum()
+        self.findings.as_ref().map_or(0, |findings| findings.failed_runs)
     }
 
     fn command(&self, run: &ExplainedRun) -> String {

@@ -54,7 +54,7 @@ pub(crate) fn fail_world(name: &str, message: &str) -> (Option<SimTime>, Option<
     let result = current().and_then(|world| {
         try_enter(world, |core| {
             let failure = Failure::Check { name: name.to_owned(), message: message.to_owned() };
-            if !core.diagnostics.known.excuse(&failure) {
+            if !core.diagnostics.known.excuse(&failure.clone().into()) {
                 core.fail(failure);
             }
             (Some(core.kernel.now), core.kernel.node)

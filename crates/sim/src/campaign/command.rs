@@ -85,6 +85,8 @@ pub struct Findings {
     pub runs: usize,
     /// Number of those that no failure has ended before their checks.
     pub whole_runs: usize,
+    /// Number of those with a failure that is not known.
+    pub failed_runs: usize,
     /// Whether the system becomes ready, and then fails without any fault.
     pub fails_without_faults: bool,
     /// The causes that are not known.
@@ -114,7 +116,7 @@ pub struct Cause {
     pub run: ExplainedRun,
     /// Their number.
     pub count: usize,
-    /// The text for `x-samestep.known`. `None` if the system never became ready.
+    /// The text for `x-samestep.known`. `None` if the system never became ready, or if the failure names nothing.
     pub known_entry: Option<String>,
 }
 
@@ -244,10 +246,21 @@ impl Findings {
                     explained.write(&(parts.whole() + &unused_faults), explanation, output, directory);
                 });
             }
-            let known_entry = Some(entry_for(&run.failures[0], &run.cause, &failures_by_cause[&run.cause]));
-            Cause { run: explained, count: report.causes[&run.cause], known_entry }
+            let known_entry = entry_for(&run.failures[0], &run.cause, &failures_by_cause[&run.cause]);
+            Cause {
+                run: explained,
+                count: report.causes[&run.cause] + report.other_tests.get(&run.cause).map_or(0, |it| it.runs),
+                known_entry,
+            }
         };
-        let causes = report.failed.iter().filter(|run| run.is_first).enumerate().map(cause).collect();
+        let mut causes: Vec<Cause> =
+            report.failed.iter().filter(|run| run.is_first).enumerate().map(cause).collect();
+        for (cause, test) in
+            report.other_tests.iter().filter(|(cause, _)| !report.causes.contains_key(*cause))
+        {
+            let run = ExplainedRun::new(Some(&test.failure), test.replay.to_string());
+            causes.push(Cause { run, count: test.runs, known_entry: entry_for(&test.failure, cause, &[]) });
+        }
         let reach =
             if report.failed.is_empty() { reach_text(report, "--runs or --time") } else { String::new() };
         let notes = notes(report) + &report.work.lengths_text() + &report.work.text() + &reach;
@@ -270,6 +283,7 @@ impl Findings {
         Self {
             verdict: report.verdict(),
             runs: report.runs,
+            failed_runs: report.failed_runs(),
             whole_runs: report.evidence.as_ref().map_or(0, |evidence| evidence.whole_runs),
             fails_without_faults: false,
             causes: Vec::new(),
@@ -433,6 +447,7 @@ fn never_ready(outcome: &mut Outcome, output: &Output, directory: &FailureDirect
         CampaignReport { runs: 1, checks: std::mem::take(&mut outcome.checks), ..CampaignReport::default() };
     Findings {
         verdict: Verdict::Inconclusive(Doubt::NeverReady),
+        failed_runs: 1,
         causes: vec![Cause { run, count: 1, known_entry: None }],
         notes: warnings_text(&outcome.report.diagnostics.warnings),
         ..Findings::of(&report)

@@ -106,6 +106,8 @@ pub(crate) struct CampaignReport {
     pub(crate) failed: Vec<FailedRun>,
     /// Number of failed runs per cause.
     pub(crate) causes: BTreeMap<String, usize>,
+    /// The tests of a suite that have failed after another one of their run, by their causes.
+    pub(crate) other_tests: BTreeMap<String, OtherTest>,
     /// The names of the checks that have failed a run.
     pub(crate) false_checks: BTreeSet<String>,
     /// `Some` for a search of a Compose file.
@@ -127,6 +129,14 @@ pub(crate) struct CampaignReport {
     pub(crate) warnings: BTreeMap<String, String>,
     /// The run that differed from its repetition without a snapshot. The search has ended there, and is void.
     pub(crate) refuted_run: Option<Replay>,
+}
+
+#[derive(Debug)]
+pub(crate) struct OtherTest {
+    runs: usize,
+    /// The failure and the line of the first.
+    failure: Failure,
+    replay: Replay,
 }
 
 /// One run of a campaign.

@@ -21,7 +21,7 @@ pub(crate) fn key_of_text(message: &str) -> String {
 }
 
 /// The location of the first panic that `message` quotes, such as from the standard error of a program.
-fn panic_location(message: &str) -> Option<&str> {
+pub(super) fn panic_location(message: &str) -> Option<&str> {
     let (_, rest) = message.split_once("panicked at ")?;
     let line = rest.lines().next()?;
     Some(line.split(": ").next()?.trim_end_matches(':'))
@@ -60,6 +60,10 @@ fn without_values(message: &str) -> String {
 
 /// The cause of every difference between two runs.
 pub(crate) const DIVERGENCE: &str = "divergence";
+/// The beginning of the cause of one test of a suite.
+pub(crate) const TEST: &str = "test ";
+/// The end of a cause whose program has named none. Many bugs can share it.
+pub(crate) const NAMELESS: &str = " (nameless)";
 const WORDS_MAX: usize = 32;
 
 #[cfg(test)]

@@ -1,8 +1,14 @@
 //! The causes that a Compose file lists under `x-samestep.known`. They are counted, and fail nothing.
+//!
+//! An entry matches each message that contains it, and `..` matches any text. An *exact* entry begins with `= `, and
+//! must match a whole headline. There, `..` matches only numbers, dates and punctuation, and `**` any text.
 
 use std::collections::BTreeMap;
 
 use crate::failure::Failure;
+use crate::failure::cause::{NAMELESS, TEST, cause_of, panic_location};
+use crate::failure::record::Record;
+use crate::failure::suites;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Known {
@@ -15,18 +21,18 @@ impl Known {
         Self { hits: texts.iter().map(|text| (text.clone(), None)).collect() }
     }
 
-    /// Returns whether `failure` is known, and records it if so.
-    pub(crate) fn excuse(&mut self, failure: &Failure) -> bool {
-        if self.hits.is_empty() {
-            return false;
-        }
-        let message = failure.to_string();
+    /// Returns whether the failure is known, and records it if so.
+    pub(crate) fn excuse(&mut self, record: &Record) -> bool {
         let mut is_known = false;
-        for (_, first) in self.hits.iter_mut().filter(|(text, _)| matches(&message, text)) {
-            first.get_or_insert_with(|| failure.clone());
+        for (_, first) in self.hits.iter_mut().filter(|(entry, _)| matches(record, entry)) {
+            first.get_or_insert_with(|| record.failure.clone());
             is_known = true;
         }
         is_known
+    }
+
+    pub(crate) fn has(&self, record: &Record) -> bool {
+        self.hits.keys().any(|entry| matches(record, entry))
     }
 
     pub(crate) fn failures(&self) -> impl Iterator<Item = &Failure> {
@@ -34,38 +40,107 @@ impl Known {
     }
 }
 
-/// Whether `message` contains `text`, in which `..` matches any text.
-fn matches(message: &str, text: &str) -> bool {
-    text.split(GAP).try_fold(message, |rest, part| Some(rest.split_once(part)?.1)).is_some()
+fn matches(Record { failure, cause, former_message, .. }: &Record, entry: &str) -> bool {
+    let message = failure.to_string();
+    let contains = |message: &str| {
+        entry.split(GAP).try_fold(message, |rest, part| Some(rest.split_once(part)?.1)).is_some()
+    };
+    let is_exact = |pattern: &str| match failure {
+        Failure::Error { .. } => ends(&headline(&message), pattern).last() == Some(&true),
+        _ => cause.clone().unwrap_or_else(|| cause_of(failure)) == pattern,
+    };
+    contains(&message)
+        || former_message.as_deref().is_some_and(contains)
+        || entry.strip_prefix(EXACT).is_some_and(is_exact)
 }
 
-/// The narrowest text that makes `failure` and the `others` of its `cause` known: the headline without its values.
-pub(crate) fn entry_for(failure: &Failure, cause: &str, others: &[&Failure]) -> String {
-    let message = failure.to_string();
-    if !matches!(failure, Failure::Error { .. })
-        && let Some(start) = [cause, failure.kind()].into_iter().find(|start| message.starts_with(start))
-    {
-        return start.to_owned();
-    }
-    let others: Vec<String> = others.iter().take(EXAMPLES_MAX).map(ToString::to_string).collect();
-    let headline = message.lines().next().unwrap_or_default();
-    let mut entry = String::new();
-    for token in tokens(headline).take(TOKENS_MAX) {
-        // Without words, the status is all that identifies an exit.
-        let is_status = ["code ", "signal "].iter().any(|word| entry.ends_with(word));
-        let is_value =
-            (token.contains(char::is_numeric) && !is_status) || DATES.split(' ').any(|it| it == token);
-        let longer = format!("{entry}{token}");
-        if !is_value && others.iter().all(|other| matches(other, &longer)) {
-            entry = longer;
+/// The first line, without the parts that say when a failure was noticed.
+fn headline(message: &str) -> String {
+    let line = message.lines().next().unwrap_or_default();
+    let line = line.rsplit_once(" (`x-samestep.timeout`").map_or(line, |(start, _)| start);
+    line.trim_end().replacen(", although no fault acts", "", 1)
+}
+
+/// For each offset in `line`, whether the exact `pattern` matches the text before it.
+fn ends(line: &str, pattern: &str) -> Vec<bool> {
+    let in_gap: Vec<bool> =
+        tokens(line).flat_map(|token| vec![!is_word(token) || is_hexadecimal(token); token.len()]).collect();
+    let mut ends = vec![false; line.len() + 1];
+    ends[0] = true;
+    let mut rest = pattern.as_bytes();
+    while let Some(byte) = rest.first() {
+        if let Some(gap) = [GAP, ANY].into_iter().find(|gap| rest.starts_with(gap.as_bytes())) {
+            (0..line.len()).for_each(|at| ends[at + 1] |= ends[at] && (gap == ANY || in_gap[at]));
+            rest = &rest[gap.len()..];
         } else {
-            // The punctuation between two values belongs to the gap.
-            let start = entry.rfind(GAP).filter(|start| !entry[*start..].contains(char::is_alphanumeric));
-            entry.truncate(start.unwrap_or_else(|| entry.trim_end_matches('.').len()));
-            entry.push_str(GAP);
+            line.bytes().enumerate().rev().for_each(|(at, other)| ends[at + 1] = ends[at] && other == *byte);
+            ends[0] = false;
+            rest = &rest[1..];
         }
     }
-    entry.trim_end_matches(['.', ' ']).to_owned()
+    ends
+}
+
+/// The exact entry that makes `failure` and the `others` of its `cause` known. `None` if the failure names nothing.
+pub(crate) fn entry_for(failure: &Failure, cause: &str, others: &[&Failure]) -> Option<String> {
+    let Failure::Error { message } = failure else { return Some(format!("{EXACT}{cause}")) };
+    if cause.ends_with(NAMELESS) {
+        return None;
+    }
+    let line = headline(message);
+    let mut examples: Vec<String> =
+        others.iter().take(EXAMPLES_MAX).map(|it| headline(&it.to_string())).collect();
+    examples.push(line.clone());
+    let fits = |entry: &str| examples.iter().all(|example| ends(example, entry).contains(&true));
+    let is_whole = |entry: &String| examples.iter().all(|example| ends(example, entry).last() == Some(&true));
+    // The digits of these identify the cause.
+    let names = [suites::name_in(&line).filter(|_| cause.starts_with(TEST)), panic_location(&line)];
+    let names = names.map(|name| {
+        name.and_then(|name| line.find(name).map(|start| start..start + name.len())).unwrap_or_default()
+    });
+    let (mut entry, mut offset) = (String::new(), 0);
+    for token in tokens(&line).take(TOKENS_MAX) {
+        let is_literal = names.iter().any(|name| name.contains(&offset))
+            || ["code ", "signal "].iter().any(|word| entry.ends_with(word));
+        let is_value = token.contains(char::is_alphanumeric) && !is_word(token) && !is_literal;
+        // Dots and stars beside a gap would be hard to read.
+        let is_confusing = token == "*" || (token == "." && entry.ends_with('.'));
+        if offset == 0 && is_value {
+            // Replicas share their causes.
+            entry
+                .push_str(token.split(char::is_numeric).next().filter(|stem| fits(stem)).unwrap_or_default());
+        }
+        offset += token.len();
+        let mut longer = [entry.clone(), with_gap(&entry, GAP), with_gap(&entry, ANY)]
+            .into_iter()
+            .map(|start| start + token);
+        entry = if is_value || is_confusing {
+            with_gap(&entry, GAP)
+        } else {
+            longer
+                .find(|longer| fits(longer))
+                .unwrap_or_else(|| with_gap(&entry, if is_word(token) { ANY } else { GAP }))
+        };
+    }
+    let whole = [entry.clone(), with_gap(&entry, GAP)].into_iter().find(is_whole);
+    Some(format!("{EXACT}{}", whole.unwrap_or_else(|| with_gap(&entry, ANY))))
+}
+
+/// Adds a gap. The punctuation between two gaps belongs to them.
+fn with_gap(entry: &str, gap: &str) -> String {
+    let words = entry.trim_end_matches(|it: char| !it.is_alphanumeric());
+    let tail = &entry[words.len()..];
+    let kept = [GAP, ANY].iter().filter_map(|gap| tail.find(gap)).min().unwrap_or(tail.len());
+    [words, tail[..kept].trim_end_matches('.'), if tail.contains(ANY) { ANY } else { gap }].concat()
+}
+
+fn is_word(token: &str) -> bool {
+    token.chars().all(char::is_alphabetic) && !DATES.split(' ').any(|it| it == token)
+}
+
+/// A part of a UUID can lack digits.
+fn is_hexadecimal(token: &str) -> bool {
+    token.len() >= 4 && token.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// Words, and single other characters.
@@ -79,6 +154,8 @@ fn tokens(mut text: &str) -> impl Iterator<Item = &str> {
 }
 
 const GAP: &str = "..";
+const ANY: &str = "**";
+const EXACT: &str = "= ";
 /// A search has one date, so these words do not vary within it.
 const DATES: &str = "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec";
 const EXAMPLES_MAX: usize = 16;
@@ -93,29 +170,64 @@ mod tests {
         Failure::Error { message: message.to_owned() }
     }
 
+    fn excuses(entry: &str, failure: &Failure) -> bool {
+        Known::new(&[entry.to_owned()]).excuse(&failure.clone().into())
+    }
+
     #[test]
     fn an_entry_has_no_values_and_excuses_only_its_cause() {
-        let cases = [
-            (error("a exited with code 1: order 31 is lost"), "a exited with code 1: order .. is lost"),
-            (error("a: time=2027-01-01T00:00:10Z msg=lost"), "a: time=.. msg=lost"),
-            (error(r#"a: lock file ".s.5432.lock" is empty"#), r#"a: lock file ".s...lock" is empty"#),
-            (error("a: 1:M 02 Jan 2027 # Bad file"), "a: ..:M .. # Bad file"),
-            (error("a exited with code 7"), "a exited with code 7"),
-            (Failure::Check { name: "sums agree".into(), message: "7".into() }, "sums agree"),
-        ];
-        for (failure, entry) in cases {
-            assert_eq!(entry_for(&failure, &cause_of(&failure), &[]), entry);
-            let mut known = Known::new(&[entry.to_owned()]);
-            assert!(!known.excuse(&error("a exited with code 1: order 31 is doubled")));
-            assert!(known.excuse(&failure));
-            assert!(known.failures().eq([&failure]));
+        for (message, entry, other) in [
+            ("a: order 31 is lost", "= a: order .. is lost", "a: order 31 of the backup is lost"),
+            ("a: it is lost", "= a: it is lost", "a: it is lost twice"),
+            ("a: it is lost", "= a: it is lost", "data: it is lost"),
+            (
+                "db1 exited with code 1: lost",
+                "= db.. exited with code 1: lost",
+                "db1 exited with code 127: lost",
+            ),
+            ("db1: lost", "= db..: lost", "web1: lost"),
+            ("a: time=2027-01-01T00:00:10Z msg=lost", "= a: time=.. msg=lost", "a: time=1 full msg=lost"),
+            ("a: .s.5432.lock is empty", "= a: .s..lock is empty", "a: .s.old.lock is empty"),
+            ("a: 1:M 02 Jan 2027 # Bad file", "= a: ..:M .. # Bad file", "a: 1:M 1 # Bad file name"),
+            ("a: waiting... ** no", "= a: waiting.. no", "a: waiting for no"),
+            (
+                "a: panicked at a.rs:7:1: no 3",
+                "= a: panicked at a.rs:7:1: no ..",
+                "a: panicked at a.rs:8:1: no 3",
+            ),
+        ] {
+            let failure = error(message);
+            assert_eq!(entry_for(&failure, &cause_of(&failure), &[]).unwrap(), entry);
+            assert!(excuses(entry, &failure) && !excuses(entry, &error(other)), "{entry}");
         }
+        let [one, other] = ["sums agree", "sums agree later"]
+            .map(|name| Failure::Check { name: name.into(), message: "7".into() });
+        let entry = entry_for(&one, &cause_of(&one), &[]).unwrap();
+        assert!(excuses(&entry, &one) && !excuses(&entry, &other));
+        assert!(excuses("sums .. later", &other));
     }
 
     #[test]
     fn a_word_that_varies_within_a_cause_is_a_value() {
         let [one, other] = [r#"key "abc" is lost"#, r#"key "xyz" is lost"#].map(error);
-        assert_eq!(entry_for(&one, &cause_of(&one), &[&one]), r#"key "abc" is lost"#);
-        assert_eq!(entry_for(&one, &cause_of(&one), &[&one, &other]), r#"key ".." is lost"#);
+        assert_eq!(entry_for(&one, &cause_of(&one), &[&one]).unwrap(), r#"= key "abc" is lost"#);
+        assert_eq!(entry_for(&one, &cause_of(&one), &[&one, &other]).unwrap(), r#"= key "**" is lost"#);
+    }
+
+    #[test]
+    fn an_entry_excuses_any_examples() {
+        let mut random = crate::random::stream::Stream::from_seed(1);
+        let mut draw = || {
+            let letters = random
+                .next_u64()
+                .to_le_bytes()
+                .map(|byte| ["a", "é", "1", " ", ".", "*", ":", ""][usize::from(byte % 8)]);
+            error(&letters.concat())
+        };
+        for _ in 0..2000 {
+            let [one, other] = [draw(), draw()];
+            let entry = entry_for(&one, "", &[&other]).unwrap();
+            assert!(excuses(&entry, &one) && excuses(&entry, &other), "{entry:?} for {one:?} and {other:?}");
+        }
     }
 }

@@ -9,6 +9,7 @@ use samestep_provider_traits::{JoinError, JoinHandle};
 
 use crate::disk::{DiskImage, DiskModel};
 use crate::failure::Failure;
+use crate::failure::cause::TEST;
 use crate::failure::diagnostics::Diagnostics;
 use crate::failure::panic_hook::panic_message;
 use crate::failure::panic_hook::{quiet, take_location};
@@ -61,6 +62,8 @@ pub(crate) struct RunReport {
     pub(crate) failures: Vec<Failure>,
     /// The cause of the first failure, if its reporter has named one.
     pub(crate) cause: Option<String>,
+    /// The causes of further tests of a suite that have failed, each with its message.
+    pub(crate) other_tests: Vec<(String, String)>,
     pub(crate) diagnostics: Diagnostics,
     pub(crate) coverage: Coverage,
     pub(crate) seen: Seen,
@@ -295,7 +298,7 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
     let records: Vec<&Record> = if is_abandoned {
         core.failures.iter().take(1).collect()
     } else {
-        core.failures.iter().filter(|it| !diagnostics.known.excuse(&it.failure)).collect()
+        core.failures.iter().filter(|it| !diagnostics.known.excuse(it)).collect()
     };
     RunReport {
         seed: plan.config.seed,
@@ -305,6 +308,13 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
         ended_at: core.kernel.now,
         failures: panics.chain(records.iter().map(|it| it.failure.clone())).collect(),
         cause: records.first().filter(|_| core.panics.is_empty()).and_then(|it| it.cause.clone()),
+        other_tests: records
+            .iter()
+            .skip(1)
+            .filter_map(|it| {
+                Some((it.cause.clone().filter(|cause| cause.starts_with(TEST))?, it.failure.to_string()))
+            })
+            .collect(),
         diagnostics,
         coverage: core.kernel.coverage.clone(),
         seen: core.kernel.progress.seen.clone(),

@@ -27,7 +27,7 @@ use crate::campaign::search::explain::Causes;
 use crate::campaign::search::outlines::{Lengths, Starts};
 use crate::campaign::search::schedule::Schedule;
 use crate::campaign::stopwatch::{Stopwatch, WallTimer};
-use crate::campaign::{CampaignPlan, CampaignReport, FailedRun, IterationControl, SeedReport};
+use crate::campaign::{CampaignPlan, CampaignReport, FailedRun, IterationControl, OtherTest, SeedReport};
 use crate::failure::Failure;
 use crate::failure::diagnostics::WARNINGS_MAX;
 use crate::failure::known::Known;
@@ -353,6 +353,10 @@ impl Campaign<'_> {
         let is_without_faults = replay.tape == Replay::without_faults().tape;
         let replay =
             if is_saved { replay.clone() } else { Replay { config: Some(config), ..replay.clone() } };
+        for (cause, message) in report.other_tests {
+            let first = || OtherTest { runs: 0, failure: Failure::Error { message }, replay: replay.clone() };
+            self.report.other_tests.entry(cause).or_insert_with(first).runs += 1;
+        }
         let run = FailedRun {
             seed: replay.seed,
             is_without_faults,

@@ -360,15 +360,23 @@ impl Inner {
                 Ok(is_complete) => return Some(is_complete),
                 Err(found) => found,
             };
-            let record = violation.to_record();
+            let tests = index.map(|index| self.rules.processes[index].failed_tests()).unwrap_or_default();
+            let records = violation.to_records(&tests);
             // The system is whole without a client or a command, so the run can still find other bugs.
             let is_dispensable = |it: &&mut Process| {
                 matches!(it.policy.role, Role::Client | Role::Command) && !it.policy.is_awaited
             };
             let process = index.map(|index| &mut self.rules.processes[index]).filter(is_dispensable);
             match process.and_then(|process| process.last_end.as_mut()).filter(|end| !end.is_excused) {
-                Some(end) if core.diagnostics.known.excuse(&record.failure) => end.is_excused = true,
-                _ => core.record_failure(record),
+                Some(end) if records.iter().all(|it| core.diagnostics.known.excuse(it)) => {
+                    end.is_excused = true
+                }
+                _ => {
+                    // An exit is one event, however many tests have failed.
+                    let mut records = records.into_iter();
+                    core.record_failure(records.next().expect("a violation must have a record"));
+                    core.failures.extend(records);
+                }
             }
         }
         None

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::violation::{Exit, Need, Status};
+use crate::failure::suites::{FailedTest, Suite};
 use crate::failure::words::{error_line, is_mild};
 
 /// The settings of a service or a command that the rules depend on.
@@ -82,6 +83,7 @@ pub(super) struct Process {
     output: [Vec<u8>; 2],
     /// The time of the last write to each of them.
     written_at: [Duration; 2],
+    suites: [Suite; 2],
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -149,6 +151,7 @@ impl Process {
             failing_since: None,
             output: Default::default(),
             written_at: Default::default(),
+            suites: Default::default(),
         }
     }
 
@@ -170,6 +173,7 @@ impl Process {
         self.started_at = now;
         self.calm_since.get_or_insert(now);
         self.output = Default::default();
+        self.suites = Default::default();
     }
 
     pub(super) fn handle_down(&mut self) {
@@ -226,11 +230,18 @@ impl Process {
 
     pub(super) fn handle_output(&mut self, now: Duration, is_error: bool, bytes: &[u8]) {
         self.written_at[usize::from(is_error)] = now;
+        if self.policy.role != Role::Server {
+            self.suites[usize::from(is_error)].read(bytes);
+        }
         let tail = &mut self.output[usize::from(is_error)];
         tail.extend_from_slice(bytes);
         if tail.len() > 2 * OUTPUT_BYTES_MAX {
             tail.drain(..tail.len() - OUTPUT_BYTES_MAX);
         }
+    }
+
+    pub(super) fn failed_tests(&self) -> Vec<FailedTest> {
+        self.suites.iter().flat_map(Suite::failed_tests).collect()
     }
 
     /// Its last error on standard error, or else its last line on standard output.

@@ -4,8 +4,9 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::failure::Failure;
-use crate::failure::cause::key_of_text;
+use crate::failure::cause::{NAMELESS, TEST, key_of_text};
 use crate::failure::record::Record;
+use crate::failure::suites::FailedTest;
 use crate::failure::words::{error_line, unstructured};
 
 /// The end of a program.
@@ -103,13 +104,32 @@ impl Exit {
     /// The status counts only without words, because a script can return the number of its errors.
     fn key(&self) -> String {
         match (&self.status, &self.words) {
+            (_, Some(text)) if !names_cause(text) => key_of_text(text) + NAMELESS,
             (Status::Broken(text), _) | (_, Some(text)) => key_of_text(text),
-            (status, None) => format!("{status:?}"),
+            (status, None) => format!("{status:?}{NAMELESS}"),
         }
     }
 }
 
 impl Violation {
+    /// One record for each of the failed `tests` of a program that has exited. Without such tests, its only record.
+    pub(super) fn to_records(&self, tests: &[FailedTest]) -> Vec<Record> {
+        let (Self::Exit { name, exit: Exit { status: status @ Status::Code(_), .. } }, [_, ..]) =
+            (self, tests)
+        else {
+            return vec![self.to_record()];
+        };
+        let record = |test: &FailedTest| Record {
+            cause: Some(format!("{TEST}{} {} {}", stem(name), test.name, key_of_text(&test.reason))),
+            former_message: Some(self.to_string()),
+            ..Failure::Error {
+                message: Exit { status: status.clone(), words: Some(test.to_string()) }.describe(name),
+            }
+            .into()
+        };
+        tests.iter().map(record).collect()
+    }
+
     pub(super) fn to_record(&self) -> Record {
         let cause = match self {
             Self::Exit { name, exit } => format!("exit {} {}", stem(name), exit.key()),
@@ -139,7 +159,7 @@ impl Obstacle {
     fn key(&self, name: &str) -> String {
         let detail = match self {
             Self::Failing(exit) | Self::Unhealthy(Some(exit)) => exit.key(),
-            _ => self.words().map(key_of_text).unwrap_or_default(),
+            _ => self.words().map_or_else(|| NAMELESS.to_owned(), key_of_text),
         };
         format!("obstacle {} {} {detail}", self.rank(), stem(name))
     }
@@ -219,6 +239,13 @@ pub(super) fn quoted(prefix: &str, words: Option<&str>) -> String {
     prefix.chars().chain(shown.chars().take(LETTERS_MAX)).collect()
 }
 
+/// Whether the last words of a program say more than that it has failed.
+fn names_cause(words: &str) -> bool {
+    key_of_text(words)
+        .split_whitespace()
+        .any(|word| !EMPTY_WORDS.split(' ').any(|it| it.eq_ignore_ascii_case(word)))
+}
+
 /// Replicas share their causes.
 fn stem(name: &str) -> String {
     name.replace(char::is_numeric, "")
@@ -228,4 +255,6 @@ pub(super) const LAST_OUTPUT: &str = "; its last output: ";
 const DECLARE: &str = ". A server must keep running in the foreground. If this service is meant to end, list it in `x-samestep.jobs`";
 const NO_SETUP: &str =
     "no program has called `setup_complete`. If none is meant to, set `x-samestep.ready` to `healthy`";
+/// The words of a bare assertion, and of the summary of a suite.
+const EMPTY_WORDS: &str = "AssertionError Exception error errors fail failed failure passed skipped warning warnings in test tests of exit code make aborted";
 const LETTERS_MAX: usize = 500;
