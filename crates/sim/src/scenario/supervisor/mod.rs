@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::failure::Failure;
+use crate::failure::record::Record;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::incident::{Happened, OUTPUT};
 use crate::scenario::context::SimContext;
@@ -26,7 +27,7 @@ use crate::scenario::supervisor::operations::DiskFailure;
 use crate::world::{WorldState, enter, registry};
 use process::{Policy, Process, Role, State};
 use rules::{Rules, Stage};
-use violation::{Exit, Status};
+use violation::{Exit, Status, Violation};
 
 /// The settings of a Compose file that decide its verdicts.
 #[derive(Clone, Debug, Default)]
@@ -373,13 +374,35 @@ impl Inner {
                 }
                 _ => {
                     // An exit is one event, however many tests have failed.
-                    let mut records = records.into_iter();
+                    let of_server =
+                        index.and_then(|index| self.crash_loop_behind(index, &records, core, now));
+                    let mut records = of_server.map_or(records, |record| vec![record]).into_iter();
                     core.record_failure(records.next().expect("a violation must have a record"));
                     core.failures.extend(records);
                 }
             }
         }
         None
+    }
+
+    /// The crash loop that explains why the client at `index` has given up with these `records`.
+    fn crash_loop_behind(
+        &self,
+        index: usize,
+        records: &[Record],
+        core: &WorldState,
+        now: Duration,
+    ) -> Option<Record> {
+        let (processes, known) = (&self.rules.processes, &core.diagnostics.known);
+        let is_client = matches!(processes[index].policy.role, Role::Client | Role::Command);
+        let symptom = records.iter().find(|it| is_client && !known.has(it))?;
+        let loops = processes.iter().filter_map(|server| {
+            let (since, exit) = server.crash_loop(now)?;
+            let record = Violation::crash_loop(&server.policy.name, exit, self.rules.timeout, symptom);
+            // The known bug of a server that no service uses must not hide the client's failure.
+            (server.has_callers || !known.has(&record)).then_some((since, record))
+        });
+        loops.min_by_key(|(since, _)| *since).map(|(_, record)| record)
     }
 
     /// Copies the facts that only the world sees.

@@ -79,6 +79,8 @@ pub(super) struct Process {
     errors_in_boot: u32,
     /// The time of the first failure since the delay of restarts was reset.
     failing_since: Option<Duration>,
+    /// The time for which it ran before its last exit.
+    last_uptime: Duration,
     /// The ends of standard output and standard error.
     output: [Vec<u8>; 2],
     /// The time of the last write to each of them.
@@ -149,6 +151,7 @@ impl Process {
             is_upgrade_due: false,
             errors_in_boot: 0,
             failing_since: None,
+            last_uptime: Duration::ZERO,
             output: Default::default(),
             written_at: Default::default(),
             suites: Default::default(),
@@ -188,6 +191,7 @@ impl Process {
         let is_success = exit.is_success();
         self.handle_down();
         self.has_succeeded |= is_success;
+        self.last_uptime = now - self.started_at;
         self.errors_in_boot += u32::from(!is_success);
         self.calm_since = self.calm_since.filter(|_| is_success);
         let has_retries = self.policy.retries.is_none_or(|retries| self.errors_in_boot <= retries);
@@ -238,6 +242,15 @@ impl Process {
         if tail.len() > 2 * OUTPUT_BYTES_MAX {
             tail.drain(..tail.len() - OUTPUT_BYTES_MAX);
         }
+    }
+
+    /// If it is a server that has failed twice in a row and has not recovered: the first time, and the last exit.
+    pub(super) fn crash_loop(&self, now: Duration) -> Option<(Duration, &Exit)> {
+        let end = self.last_end.as_ref().filter(|end| !end.is_excused && !end.exit.is_success())?;
+        let since = self.failing_since.filter(|since| *since < end.at && self.errors_in_boot >= 2)?;
+        let is_down = self.state == State::Restarting
+            || (self.state == State::Running && now - self.started_at <= self.last_uptime * 2);
+        (self.policy.role == Role::Server && !self.is_job() && is_down).then_some((since, &end.exit))
     }
 
     pub(super) fn failed_tests(&self) -> Vec<FailedTest> {

@@ -130,6 +130,18 @@ impl Violation {
         tests.iter().map(record).collect()
     }
 
+    /// A crash loop that a client has noticed, with the cause that it would have after the `timeout`.
+    pub(super) fn crash_loop(name: &str, exit: &Exit, timeout: Duration, symptom: &Record) -> Record {
+        let late = Self::Late { name: name.to_owned(), obstacle: Obstacle::Failing(exit.clone()), timeout };
+        let message =
+            format!("{name} is in a crash loop: {}\n    meanwhile, {}", exit.describe(name), symptom.failure);
+        Record {
+            failure: Failure::Error { message },
+            former_message: Some(late.to_string()),
+            ..late.to_record()
+        }
+    }
+
     pub(super) fn to_record(&self) -> Record {
         let cause = match self {
             Self::Exit { name, exit } => format!("exit {} {}", stem(name), exit.key()),
