@@ -78,7 +78,9 @@ impl<'a> Report<'a> {
         let _ = match self.doubt() {
             Some(reason) => writeln!(text, "\nINCONCLUSIVE: {reason}"),
             None if causes.is_empty() => {
-                let whole = findings.whole_runs;
+                let whole = checked.iter().map(|(_, runs)| *runs).max().unwrap_or(0);
+                let checked: Vec<&str> =
+                    checked.iter().filter(|(_, runs)| *runs > 0).map(|(name, _)| name.as_str()).collect();
                 let runs = if whole < findings.runs { format!("{whole} of {runs}") } else { runs };
                 writeln!(text, "\nPASSED: {runs} checked {}", checked.join(", "))
             }

@@ -83,8 +83,6 @@ pub struct Findings {
     pub verdict: Verdict,
     /// Number of runs. The run without faults counts only if it has a failure, known or not.
     pub runs: usize,
-    /// Number of those that no failure has ended before their checks.
-    pub whole_runs: usize,
     /// Number of those with a failure that is not known.
     pub failed_runs: usize,
     /// Whether the system becomes ready, and then fails without any fault.
@@ -97,8 +95,10 @@ pub struct Findings {
     pub known: BTreeMap<String, KnownCause>,
     /// One line for each of those.
     pub known_text: String,
-    /// The checks that could have failed.
-    pub checked: Vec<String>,
+    /// The checks, each with the number of runs in which it succeeded.
+    pub checked: Vec<(String, usize)>,
+    /// The servers that died by a signal before any fault, each with its number.
+    pub signalled: BTreeMap<String, i32>,
     /// The assertions that programs have declared or executed, and the test commands.
     pub properties: Vec<Property>,
     /// Warnings, and the work of the median run.
@@ -178,6 +178,8 @@ impl Search {
                 if has_short_runs && runs_max > 1 { calibrate(scenario, &start) } else { Lengths::default() };
             print_now(estimate(&plan, full_time, lengths.shortest().map(|_| timer.elapsed())));
             let fails_without_faults = start.failure().is_some();
+            let signalled: Vec<_> =
+                start.summary.iter().flat_map(|it| it.evidence.signalled.clone()).collect();
             let search = |without_faults| {
                 campaign::run_after(
                     &plan,
@@ -193,6 +195,9 @@ impl Search {
             if let Some(run) = &report.refuted_run {
                 pool.stop_using(&format!("the run {run} {REFUTED}"));
                 report = search(scenario.run(&Request::without_faults()));
+            }
+            if let Some(evidence) = &mut report.evidence {
+                evidence.signalled.extend(signalled);
             }
             let (is_stopped, abandoned) = (is_stop_requested(), scenario.end_search());
             Findings { fails_without_faults, ..Findings::explained(&report, scenario, output, directory) }
@@ -284,7 +289,7 @@ impl Findings {
             verdict: report.verdict(),
             runs: report.runs,
             failed_runs: report.failed_runs(),
-            whole_runs: report.evidence.as_ref().map_or(0, |evidence| evidence.whole_runs),
+            signalled: report.evidence.iter().flat_map(|evidence| evidence.signalled.clone()).collect(),
             fails_without_faults: false,
             causes: Vec::new(),
             abandoned: Vec::new(),
@@ -310,7 +315,11 @@ pub fn up(
         _ if outcome.abandoned().is_some() => Verdict::Inconclusive(Doubt::Abandoned),
         _ if is_never_ready(&outcome) => Verdict::Inconclusive(Doubt::NeverReady),
         Some(_) => Verdict::Failed,
-        None if outcome.summary.as_ref().is_some_and(|it| it.evidence.whole_runs == 0) => {
+        None if outcome
+            .summary
+            .as_ref()
+            .is_some_and(|it| it.evidence.doubt(0, false) == Some(Doubt::CutShort)) =>
+        {
             Verdict::Inconclusive(Doubt::CutShort)
         }
         None => Verdict::Passed,

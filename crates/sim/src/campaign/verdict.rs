@@ -62,8 +62,8 @@ impl CampaignReport {
         doubt.map_or(Verdict::Passed, Verdict::Inconclusive)
     }
 
-    /// The checks that could have failed.
-    pub(crate) fn checked(&self) -> Vec<String> {
+    /// The checks, each with the number of runs in which it succeeded.
+    pub(crate) fn checked(&self) -> Vec<(String, usize)> {
         self.evidence.iter().flat_map(|evidence| evidence.checks(self.assertion_count())).collect()
     }
 
@@ -103,11 +103,17 @@ impl CampaignReport {
         text
     }
 
+    /// Number of the assertions that could have failed a run, and have held.
     fn assertion_count(&self) -> usize {
-        let seen =
-            self.checks.seen().filter_map(|(site, tally)| Some((site.kind(), tally?.stats.total_checks)));
-        seen.filter(|(kind, count)| is_safety(*kind) && (*count > 0 || *kind == SiteKind::Unreachable))
-            .count()
+        let seen = self.checks.seen().filter_map(|(site, tally)| Some((site.kind(), &tally?.stats)));
+        seen.filter(|(kind, counts)| {
+            if *kind == SiteKind::Unreachable {
+                counts.total_checks == 0
+            } else {
+                is_safety(*kind) && counts.successes > 0
+            }
+        })
+        .count()
     }
 }
 

@@ -1,4 +1,4 @@
-//! The fourth rule: a pass needs a check that ran, and work under faults.
+//! The fourth rule: a pass needs a check that succeeded, and work under faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,12 +11,14 @@ pub(crate) struct Evidence {
     pub(crate) runs: usize,
     /// The runs that lasted until their clients and commands had ended.
     pub(crate) whole_runs: usize,
-    /// The clients whose exit code was judged.
-    pub(crate) clients: BTreeSet<String>,
+    /// The checks beside assertions and commands, each with the number of runs in which it succeeded.
+    pub(crate) checks: BTreeMap<String, usize>,
+    /// Number of runs in which a test command succeeded.
+    pub(crate) command_runs: usize,
     /// All test commands.
     pub(crate) commands: BTreeMap<String, CommandSeen>,
-    /// The names of further checks that ran.
-    pub(crate) other_checks: BTreeSet<String>,
+    /// The servers that died by a signal before any fault, each with its number.
+    pub(crate) signalled: BTreeMap<String, i32>,
     /// Whether the clients always ended in the first tenth of the faults.
     pub(crate) has_only_brief_clients: bool,
     /// The faults that the file rules out, and the data that power cuts spare.
@@ -29,6 +31,7 @@ pub(crate) struct Evidence {
 pub(crate) struct CommandSeen {
     pub(crate) is_driver: bool,
     pub(crate) has_ended: bool,
+    pub(crate) has_succeeded: bool,
 }
 
 /// The reason why a search without a failure is no pass.
@@ -49,11 +52,16 @@ impl Evidence {
     pub(crate) fn absorb(&mut self, other: Self) {
         self.runs += other.runs;
         self.whole_runs += other.whole_runs;
-        self.clients.extend(other.clients);
-        for (name, seen) in other.commands {
-            self.commands.entry(name).or_insert(seen).has_ended |= seen.has_ended;
+        self.command_runs += other.command_runs;
+        for (name, runs) in other.checks {
+            *self.checks.entry(name).or_default() += runs;
         }
-        self.other_checks.extend(other.other_checks);
+        for (name, seen) in other.commands {
+            let all = self.commands.entry(name).or_insert(seen);
+            all.has_ended |= seen.has_ended;
+            all.has_succeeded |= seen.has_succeeded;
+        }
+        self.signalled.extend(other.signalled);
         self.has_only_brief_clients &= other.has_only_brief_clients;
         self.untried.extend(other.untried);
         other.options.into_iter().for_each(|(text, is_used)| self.note_option(text, is_used));
@@ -73,23 +81,24 @@ impl Evidence {
         (!shown.is_empty()).then(|| format!("{}{more}, {advice}", shown.join(", ")))
     }
 
-    /// The checks that could have failed. `assertions` is the number of those.
-    pub(crate) fn checks(&self, assertions: usize) -> Vec<String> {
-        let mut checks: Vec<String> =
-            self.clients.iter().map(|it| format!("the exit code of {it}")).collect();
-        let commands = self.commands.values().filter(|it| it.has_ended).count();
-        checks.extend((commands > 0).then(|| format!("the exit codes of test commands ({commands})")));
-        checks.extend(self.other_checks.iter().cloned());
+    /// The checks, each with the number of runs in which it succeeded. `assertions` is the number of those that have held.
+    pub(crate) fn checks(&self, assertions: usize) -> Vec<(String, usize)> {
+        let mut checks: Vec<_> = self.checks.clone().into_iter().collect();
+        let commands = self.commands.values().filter(|it| it.has_succeeded).count();
+        if self.commands.values().any(|it| it.has_ended) {
+            checks.push((format!("the exit codes of test commands ({commands})"), self.command_runs));
+        }
         let plural = if assertions == 1 { "" } else { "s" };
-        checks.extend((assertions > 0).then(|| format!("{assertions} assertion{plural}")));
+        checks.extend((assertions > 0).then(|| (format!("{assertions} assertion{plural}"), self.whole_runs)));
         checks
     }
 
     pub(crate) fn doubt(&self, assertions: usize, is_starved: bool) -> Option<Doubt> {
         let drivers = || self.commands.values().filter(|it| it.is_driver);
-        if self.whole_runs * 10 < self.runs {
+        let checked_runs = self.checks(assertions).into_iter().map(|(_, runs)| runs).max();
+        if checked_runs.unwrap_or(self.runs).min(self.whole_runs) * 10 < self.runs {
             Some(Doubt::CutShort)
-        } else if self.checks(assertions).is_empty() {
+        } else if checked_runs.is_none() {
             Some(Doubt::NoCheck)
         } else if drivers().next().is_some() && drivers().all(|it| !it.has_ended) {
             Some(Doubt::NoDriver)
@@ -108,7 +117,7 @@ impl fmt::Display for Doubt {
                 "the system never became ready, so no fault was tried. The report of its start has the cause"
             }
             Self::CutShort => {
-                "known failures ended almost all runs before their checks. Fix them, or avoid them with `x-samestep.faults`"
+                "known failures ended almost all runs before their checks succeeded. Fix them, or avoid them with `x-samestep.faults`"
             }
             Self::NoCheck => {
                 "nothing was checked. List a service whose exit code is the verdict in `x-samestep.clients`, or add \

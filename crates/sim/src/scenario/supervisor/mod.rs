@@ -21,6 +21,7 @@ use std::time::Duration;
 use crate::failure::Failure;
 use crate::failure::record::Record;
 use crate::kernel::NodeId;
+use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::fault_log::incident::{Happened, OUTPUT};
 use crate::scenario::context::SimContext;
 use crate::scenario::supervisor::operations::DiskFailure;
@@ -84,6 +85,8 @@ struct Inner {
     final_uptimes: Option<Uptimes>,
     /// See [`Supervisor::short_length`].
     length: Option<Duration>,
+    /// See [`Evidence::signalled`](evidence::Evidence::signalled).
+    signalled: BTreeMap<String, i32>,
     /// Set during a shared start.
     branch: Option<OnBranch>,
 }
@@ -119,6 +122,7 @@ impl Supervisor {
             faults: None,
             final_uptimes: None,
             length: None,
+            signalled: BTreeMap::new(),
             branch: None,
         })))
     }
@@ -331,6 +335,12 @@ impl Inner {
             exit.words = process.cause_on_standard_output().or(exit.words);
         }
         let line = narrated(&exit, &name);
+        if let Some(signal) = exit.signal()
+            && process.policy.role == Role::Server
+            && FaultFamily::ALL.iter().all(|family| core.kernel.faults.count(*family) == 0)
+        {
+            self.signalled.insert(name.clone(), signal);
+        }
         // guest warns of a signal.
         let is_signal = matches!(exit.status, Status::Signal(_));
         let is_success = exit.is_success();
@@ -370,7 +380,7 @@ impl Inner {
             let process = index.map(|index| &mut self.rules.processes[index]).filter(is_dispensable);
             match process.and_then(|process| process.last_end.as_mut()).filter(|end| !end.is_excused) {
                 Some(end) if records.iter().all(|it| core.diagnostics.known.excuse(it)) => {
-                    end.is_excused = true
+                    end.is_excused = true;
                 }
                 _ => {
                     // An exit is one event, however many tests have failed.

@@ -1,5 +1,6 @@
 //! The facts that a supervised run takes from its search, and those that it passes on.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use super::process::{Process, Role, State};
 use super::rules::Stage;
 use super::violation::{LAST_OUTPUT, Status, quoted};
 use super::{Inner, Supervisor, Uptimes};
+use crate::failure::Failure;
 use crate::failure::known::Known;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::effects::Effect;
@@ -69,7 +71,11 @@ impl Supervisor {
         }
         if has_other_checks && inner.final_uptimes.is_some() {
             let checker = inner.settings.checker.as_ref().map(|name| format!("the history (checker {name})"));
-            evidence.other_checks.insert(checker.unwrap_or_else(|| "the test's own checks".to_owned()));
+            let has_failed = core.failures.iter().any(|it| matches!(it.failure, Failure::Check { .. }));
+            evidence.checks.insert(
+                checker.unwrap_or_else(|| "the test's own checks".to_owned()),
+                usize::from(!has_failed),
+            );
         }
         for node in core.disks.contended_volumes() {
             evidence.untried.insert(format!(
@@ -139,8 +145,11 @@ impl Inner {
         let command = |(name, is_driver): &(String, bool)| {
             let has_ended =
                 self.with_role(Role::Command).filter(has_result).any(|it| it.policy.name == *name);
-            (name.clone(), CommandSeen { is_driver: *is_driver, has_ended })
+            let has_succeeded =
+                self.with_role(Role::Command).any(|it| it.has_succeeded && it.policy.name == *name);
+            (name.clone(), CommandSeen { is_driver: *is_driver, has_ended, has_succeeded })
         };
+        let commands: BTreeMap<_, _> = self.settings.commands.iter().map(command).collect();
         // A server can still fail in the last stage, after the checks.
         let has_checked = self.rules.stage == Stage::Stability
             && self.with_role(Role::Client).all(|it| it.state == State::Ended)
@@ -148,12 +157,14 @@ impl Inner {
         Evidence {
             runs: 1,
             whole_runs: usize::from(has_checked || self.final_uptimes.is_some()),
-            clients: self
+            checks: self
                 .with_role(Role::Client)
                 .filter(has_result)
-                .map(|it| it.policy.name.clone())
+                .map(|it| (format!("the exit code of {}", it.policy.name), usize::from(it.has_succeeded)))
                 .collect(),
-            commands: self.settings.commands.iter().map(command).collect(),
+            command_runs: commands.values().any(|it| it.has_succeeded).into(),
+            commands,
+            signalled: self.signalled.clone(),
             has_only_brief_clients: self.clients_ended_within(10),
             untried: self.settings.untried.iter().cloned().collect(),
             ..Evidence::default()

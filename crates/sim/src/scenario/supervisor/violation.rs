@@ -91,6 +91,15 @@ impl Exit {
         self.status == Status::Code(0)
     }
 
+    /// The signal that has ended the program. A shell passes on those of a crash as exit codes.
+    pub(super) fn signal(&self) -> Option<i32> {
+        match self.status {
+            Status::Signal(signal) => Some(signal),
+            Status::Code(code @ (132..=137 | 139)) => Some(i32::from(code) - 128),
+            _ => None,
+        }
+    }
+
     pub(super) fn describe(&self, subject: &str) -> String {
         let words = quoted(": ", self.words.as_deref());
         match &self.status {
