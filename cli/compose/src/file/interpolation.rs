@@ -10,6 +10,7 @@ pub(super) type Lookup<'a> = &'a dyn Fn(&str) -> Option<&'a str>;
 pub(super) fn expand_tree(context: &Context, node: &mut Node) -> Result<()> {
     match &mut node.value {
         Value::Plain(text) | Value::Text(text) if text.contains('$') => {
+            node.template = Some(text.as_str().into());
             node.value = match expand(context, text, &node.at, &|name| context.variable_at(name, &node.at)) {
                 Ok(text) => Value::Text(text),
                 Err(error) => context.report_unexpanded(error).map(|()| Value::Text(String::new()))?,

@@ -30,7 +30,7 @@ pub(crate) use error::FileError;
 use error::{Location, Result, quote};
 pub(crate) use model::{
     Checkers, Condition, Disk, FaultKind, Faults, File, Healthcheck, Hook, Mount, Preset, Ready, Service,
-    Settings, Source, Varied, Version,
+    Settings, Source, Varied, Version, Written,
 };
 use node::Node;
 pub(crate) use scalars::parse_signal;
@@ -85,7 +85,7 @@ fn read(context: &mut Context, selection: &Selection, choice: &[usize]) -> Resul
     let (pinned, varied): (Vec<_>, Vec<_>) = settings::vary::read(context, &documents)?
         .into_iter()
         .partition(|(it, _)| of_caller.contains(&it.name));
-    for (index, (Varied { name, values }, _)) in varied.iter().enumerate() {
+    for (index, (Varied { name, values, .. }, _)) in varied.iter().enumerate() {
         context.variables.insert(name.clone(), values[choice.get(index).copied().unwrap_or(0)].clone());
     }
     let name = project_name(context, &documents, &directory, &start)?;

@@ -30,18 +30,37 @@ pub(crate) struct File {
     pub(crate) warnings: Vec<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Varied {
     pub(crate) name: String,
     /// At least two. The first is the default.
     pub(crate) values: Vec<String>,
+    /// The same before their interpolation.
+    pub(crate) written: Vec<String>,
+}
+
+/// Replay lines have a hash of this text, so it must not change.
+#[expect(clippy::missing_fields_in_debug, reason = "see above")]
+impl fmt::Debug for Varied {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Varied").field("name", &self.name).field("values", &self.values).finish()
+    }
 }
 
 /// An entry of `x-samestep.upgrade`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Version {
     Image(String),
-    Command(Vec<String>),
+    Command(Vec<String>, Written),
+}
+
+/// A command before its interpolation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Written {
+    /// It has no variable.
+    Same,
+    Line(String),
+    Words(Vec<String>),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -95,8 +114,18 @@ impl Service {
                 self.has_build &= self.image.as_ref() == Some(name);
                 self.image = Some(name.clone());
             }
-            Some(Version::Command(words)) => self.command = Some(words.clone()),
+            Some(Version::Command(words, _)) => self.command = Some(words.clone()),
             None => {}
+        }
+    }
+}
+
+impl Version {
+    /// The text with the values of its variables, which no report may show.
+    pub(crate) fn expanded(&self) -> String {
+        match self {
+            Self::Image(name) => name.clone(),
+            Self::Command(words, _) => words.join(" "),
         }
     }
 }
@@ -105,7 +134,10 @@ impl fmt::Display for Version {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Image(name) => f.write_str(name),
-            Self::Command(words) => f.write_str(&words.join(" ")),
+            Self::Command(words, Written::Same) | Self::Command(_, Written::Words(words)) => {
+                f.write_str(&words.join(" "))
+            }
+            Self::Command(_, Written::Line(line)) => f.write_str(line),
         }
     }
 }

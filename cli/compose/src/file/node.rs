@@ -1,6 +1,7 @@
 //! A YAML tree with locations, and typed access to its values.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
 
 use super::error::{FileError, Location, Result, quote, suggest};
@@ -12,6 +13,8 @@ pub(super) struct Node {
     pub(super) at: Location,
     pub(super) value: Value,
     pub(super) rule: Rule,
+    /// The text before its interpolation, if it had a `$`.
+    pub(super) template: Option<Rc<str>>,
 }
 
 #[derive(Clone, Debug)]
@@ -36,7 +39,7 @@ pub(super) enum Rule {
 
 impl Node {
     pub(super) fn new(at: &Location, value: Value) -> Self {
-        Self { at: at.clone(), value, rule: Rule::Merge }
+        Self { at: at.clone(), value, rule: Rule::Merge, template: None }
     }
 
     pub(super) fn is_null(&self) -> bool {
@@ -117,6 +120,11 @@ impl Node {
             }
             _ => Err(self.expected("text")),
         }
+    }
+
+    /// The text as the file has it. Reports show this one, because a variable may hold a secret.
+    pub(super) fn written(&self) -> Result<&str> {
+        self.template.as_deref().map_or_else(|| self.text(), Ok)
     }
 
     pub(super) fn list(&self) -> Result<&[Node]> {

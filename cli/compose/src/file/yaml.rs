@@ -52,7 +52,7 @@ impl<'a> Builder<'a> {
             Event::MappingStart { anchor_id, tag, .. } => (Value::Map(self.map(depth + 1)?), anchor_id, tag),
             _ => unreachable!("`event` returns only the start of a node"),
         };
-        let node = Node { rule: rule(tag.as_deref(), &at)?, at, value };
+        let node = Node { rule: rule(tag.as_deref(), &at)?, at, value, template: None };
         if anchor != 0 {
             self.context.charge(node.bytes(), &node.at)?;
             self.anchors.insert(anchor, node.clone());

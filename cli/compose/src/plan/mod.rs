@@ -250,7 +250,7 @@ impl Plan {
             let names: Vec<&str> = self.with_role(role).map(|it| it.name.as_str()).collect();
             lines.extend((!names.is_empty()).then(|| format!("{label}: {}", names.join(", "))));
         }
-        for Varied { name, values } in &self.varied {
+        for Varied { name, written: values, .. } in &self.varied {
             lines.push(format!("varied: {name} is one of {}", values.join(", ")));
         }
         let upgraded = self.containers.iter().filter(|it| !it.upgrades.is_empty());

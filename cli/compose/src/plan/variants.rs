@@ -81,7 +81,7 @@ impl Variants {
 /// A sentence for each variable that does not have its default.
 pub(super) fn changes(varied: &[Varied], choice: &[usize]) -> Vec<String> {
     let shown = |value: &String| if value.is_empty() { "empty".to_owned() } else { value.clone() };
-    let sentence = |(Varied { name, values }, index): (&Varied, &usize)| {
+    let sentence = |(Varied { name, written: values, .. }, index): (&Varied, &usize)| {
         format!("{name} is {} instead of {}", shown(&values[*index]), shown(&values[0]))
     };
     varied.iter().zip(choice).filter(|(_, index)| **index > 0).map(sentence).collect()
@@ -90,7 +90,7 @@ pub(super) fn changes(varied: &[Varied], choice: &[usize]) -> Vec<String> {
 /// Each value of each variable in words, with whether `choice` has it.
 pub(super) fn values(varied: &[Varied], choice: &[usize]) -> Vec<(String, bool)> {
     let mut all = Vec::new();
-    for (variable, Varied { name, values }) in varied.iter().enumerate() {
+    for (variable, Varied { name, written: values, .. }) in varied.iter().enumerate() {
         let chosen = choice.get(variable).copied().unwrap_or(0);
         all.extend(
             values.iter().enumerate().map(|(index, value)| (format!("{name}={value}"), index == chosen)),

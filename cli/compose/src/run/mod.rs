@@ -146,7 +146,7 @@ fn add_container(container: Container, test: &mut Test) {
     let has_tag = !spare.is_empty() && !is_spared;
     let mut configuration =
         format!("{:?} {:?}{}", plan.words, plan.environment, if is_spared { " spared" } else { "" });
-    configuration.extend(plan.service.versions.iter().map(|version| format!(" {version}")));
+    configuration.extend(plan.service.versions.iter().map(|version| format!(" {}", version.expanded())));
     let mut node = test.service(service, &configuration, move |context| {
         let boot = container.clone().boot(context.clone());
         if is_server {

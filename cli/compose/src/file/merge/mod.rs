@@ -110,7 +110,7 @@ fn long_form(context: &Context, key: &str, item: &Node) -> Result<(String, Node)
         }
         _ => (text, Value::Null),
     };
-    let node = Node { at: item.at.clone(), value, rule: item.rule };
+    let node = Node { rule: item.rule, ..Node::new(&item.at, value) };
     context.charge(node.bytes(), &node.at)?;
     Ok((name.to_owned(), node))
 }

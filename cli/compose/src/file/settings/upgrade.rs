@@ -3,7 +3,7 @@
 use crate::file::context::Context;
 use crate::file::error::{Result, quote};
 use crate::file::node::Node;
-use crate::file::{Service, Version, keys, service};
+use crate::file::{Service, Version, Written, keys, service};
 
 /// Gives the listed services their versions, and sets them to the first.
 pub(in crate::file) fn apply(context: &Context, root: &Node, services: &mut [Service]) -> Result<()> {
@@ -31,7 +31,14 @@ fn versions(context: &Context, list: &Node, service: &Service) -> Result<Vec<Ver
             return Ok(Version::Image(name.ok_or_else(|| item.expected("the name of an image"))?.to_owned()));
         }
         let words = Some(service::arguments(context, item)?).filter(|words| !words.is_empty());
-        Ok(Version::Command(words.ok_or_else(|| item.expected("a command"))?))
+        let written = match (item.list(), &item.template) {
+            (Ok(words), _) => {
+                Written::Words(words.iter().map(|it| it.written().map(str::to_owned)).collect::<Result<_>>()?)
+            }
+            (_, Some(line)) => Written::Line(line.to_string()),
+            (_, None) => Written::Same,
+        };
+        Ok(Version::Command(words.ok_or_else(|| item.expected("a command"))?, written))
     };
     items.iter().map(version).collect()
 }

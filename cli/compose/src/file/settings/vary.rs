@@ -30,7 +30,10 @@ pub(in crate::file) fn read(context: &Context, documents: &[Node]) -> Result<Vec
                 "the values of `vary` exceed the limit of {COMBINATIONS_MAX} combinations; list fewer"
             )));
         }
-        all.push((Varied { name: name.clone(), values }, list.at));
+        let items = list.list()?;
+        let firsts = values.iter().filter_map(|value| items.iter().find(|item| item.text() == Ok(value)));
+        let written = firsts.map(|item| item.written().map(str::to_owned)).collect::<Result<_>>()?;
+        all.push((Varied { name: name.clone(), values, written }, list.at));
     }
     Ok(all)
 }

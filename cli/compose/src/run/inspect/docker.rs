@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use samestep_guest::service::Bind;
 
-use crate::file::Version;
+use crate::file::{Version, Written};
 use crate::plan::ContainerPlan;
 
 pub(super) struct Replica<'a> {
@@ -65,9 +65,16 @@ fn service(replica: &Replica<'_>, base: &Path) -> String {
     }
     match container.service.versions.get(*version) {
         Some(Version::Image(name)) => _ = writeln!(settings, "    image: {}", quoted(name)),
-        Some(Version::Command(words)) => {
-            let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
-            let _ = writeln!(settings, "    command: [{}]", words.join(", "));
+        Some(Version::Command(words, written)) => {
+            // Docker Compose replaces the variables itself.
+            let template = |text: &String| quoted(text).replace("$$", "$");
+            let list = |words: Vec<String>| format!("[{}]", words.join(", "));
+            let command = match written {
+                Written::Same => list(words.iter().map(|word| quoted(word)).collect()),
+                Written::Words(words) => list(words.iter().map(template).collect()),
+                Written::Line(line) => template(line),
+            };
+            let _ = writeln!(settings, "    command: {command}");
         }
         None => {}
     }

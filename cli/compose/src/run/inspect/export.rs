@@ -92,6 +92,7 @@ pub(super) fn write(
     prepare_export(directory)?;
     let mut unowned = Vec::new();
     for (name, entries) in trees {
+        exported.warnings.extend(secrets_warnings(&name, &entries));
         let Shortfalls { problems, unowned: more } = write_entries(&directory.join(&name), entries)?;
         exported.warnings.extend(problems.iter().map(|problem| format!("not exported: {name}/{problem}")));
         unowned.extend(more);
@@ -118,6 +119,20 @@ pub(super) fn write(
         }
     }
     Ok(exported)
+}
+
+/// Users attach exports to reports of bugs.
+fn secrets_warnings(tree: &str, entries: &[ImageEntry]) -> impl Iterator<Item = String> {
+    let is_dotenv = |entry: &&ImageEntry| {
+        let name = entry.path.file_name().unwrap_or_default().as_bytes();
+        !matches!(entry.kind, ImageKind::Directory) && (name.ends_with(b".env") || name.starts_with(b".env."))
+    };
+    entries.iter().filter(is_dotenv).map(move |it| {
+        format!(
+            "the export has {tree}/{}, which may hold secrets: remove it before you share the export",
+            it.path.display()
+        )
+    })
 }
 
 impl<'a> Selection<'a> {
