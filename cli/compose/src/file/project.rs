@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::Context;
-use super::error::{Location, Result, quote};
+use super::error::{Location, Result, quote, suggest};
 use super::mounts::Mounts;
 use super::node::Node;
 use super::service::{self, NODES_MAX};
@@ -61,10 +61,12 @@ pub(super) fn services(context: &Context, root: &Node, project: &str) -> Result<
 fn enabled<'a>(context: &Context, root: &'a Node) -> Result<BTreeMap<&'a str, &'a Node>> {
     let active: BTreeSet<_> =
         context.variable("COMPOSE_PROFILES").unwrap_or_default().split(',').map(str::trim).collect();
+    let mut declared = BTreeSet::new();
     let mut enabled = BTreeMap::new();
     for (name, node) in root.entries_of("services")? {
         keys::SERVICE.check_spelling(context, node)?;
         let profiles = node.list_of("profiles")?.iter().map(Node::text).collect::<Result<Vec<_>>>()?;
+        declared.extend(profiles.iter().copied());
         if profiles.is_empty()
             || active.contains("*")
             || profiles.iter().any(|profile| active.contains(profile))
@@ -73,6 +75,10 @@ fn enabled<'a>(context: &Context, root: &'a Node) -> Result<BTreeMap<&'a str, &'
         }
     }
 
+    for profile in active.difference(&declared).filter(|it| !["", "*"].contains(it)) {
+        let advice = suggest(profile, declared.iter().copied(), "check its spelling");
+        context.warn(&root.at, format!("no service has the profile {}; {advice}", quote(profile)));
+    }
     let mut pending = Vec::new();
     for (key, role) in [("clients", "client"), ("jobs", "job")] {
         for (name, at) in settings::listed(root, key)? {

@@ -72,12 +72,9 @@ fn default_files(directory: &Path) -> Option<Vec<PathBuf>> {
     let parents = if is_named { 0 } else { std::env::current_dir().ok()?.ancestors().count() - 1 };
     let directories = std::iter::successors(Some(directory.to_owned()), |inner| Some(inner.join("..")));
     directories.take(parents + 1).find_map(|directory| {
-        let find = |infix: &str| {
-            let names = ["compose", "docker-compose"]
-                .map(|stem| ["yaml", "yml"].map(|end| format!("{stem}{infix}.{end}")));
-            names.iter().flatten().map(|name| directory.join(name)).find(|path| path.exists())
-        };
-        Some([find("")?].into_iter().chain(find(".override")).collect())
+        let find =
+            |names: [&str; 4]| names.map(|name| directory.join(name)).into_iter().find(|path| path.exists());
+        Some([find(NAMES)?].into_iter().chain(find(OVERRIDE_NAMES)).collect())
     })
 }
 
@@ -85,5 +82,13 @@ fn split<'a>(text: &'a str, separator: &'a str) -> impl Iterator<Item = PathBuf>
     text.split(separator).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
+/// In the order in which Docker Compose looks for them.
+const NAMES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+const OVERRIDE_NAMES: [&str; 4] = [
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+];
 const NO_FILE: &str =
     "the directory has no compose.yaml: name the file with -f, or see `samestep test --help` for a first one";

@@ -33,6 +33,7 @@ fn project(
     let mut extender = Extender { context, files: BTreeMap::new() };
     for mut document in documents {
         prepare(context, &mut document)?;
+        let mut included_root = Node::new(start, Value::Null);
         for item in document.list_of("include")? {
             let mut other = project(
                 context,
@@ -47,8 +48,13 @@ fn project(
                     "`x-samestep` of an included file is ignored: move it to the main file",
                 );
             }
-            merge(&mut root, other, Position::Root);
+            // An earlier include wins over a later one.
+            merge(&mut other, included_root, Position::Root);
+            included_root = other;
         }
+        // A service can extend an included one.
+        merge(&mut included_root, document, Position::Root);
+        let mut document = included_root;
         let original = document.clone();
         for service in services_mut(&mut document) {
             extender.extend(service, &original, 0)?;
