@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, Parser};
 use samestep_compose::Selection;
+use samestep_sim::command::ShrinkBudget;
 
 /// Finds bugs in a system of ordinary Linux programs, by deterministic simulation
 ///
@@ -83,9 +84,9 @@ pub(crate) struct TestArgs {
     /// Number of runs at a time [default: the number of cores]
     #[arg(short, long, value_name = "COUNT")]
     pub(crate) jobs: Option<NonZeroUsize>,
-    /// Real time for shrinking all failures; 0 turns it off
-    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1m")]
-    pub(crate) shrink: Duration,
+    /// Runs for shrinking each cause, or a real time for all, such as 2m; 0 turns it off
+    #[arg(long, value_name = "RUNS|TIME", value_parser = shrink_budget, default_value = "48")]
+    pub(crate) shrink: ShrinkBudget,
     /// Repeat one in this many runs from its start, to check determinism and the snapshots [default: 16]
     #[arg(long, value_name = "COUNT")]
     pub(crate) repeat_every: Option<NonZeroU64>,
@@ -142,6 +143,10 @@ fn duration(text: &str) -> Result<Duration, String> {
 
 fn positive_duration(text: &str) -> Result<Duration, String> {
     Some(duration(text)?).filter(|time| !time.is_zero()).ok_or_else(|| "0 would test nothing".to_owned())
+}
+
+fn shrink_budget(text: &str) -> Result<ShrinkBudget, String> {
+    text.parse().map(ShrinkBudget::Runs).or_else(|_| duration(text).map(ShrinkBudget::Time))
 }
 
 fn shard(text: &str) -> Result<(usize, usize), &'static str> {

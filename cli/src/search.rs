@@ -51,7 +51,7 @@ pub(crate) fn run(args: &TestArgs) -> Result<u8> {
         shard: shard as u64,
         jobs: args.jobs.map(NonZeroUsize::get),
         regressions: files.regressions(),
-        shrink_time_max: args.shrink,
+        shrink_budget: args.shrink,
         stops_at_first_failure: args.fail_fast,
         has_short_runs: project.has_short_runs(),
         repeat_every: args.repeat_every.map(NonZeroU64::get),

@@ -129,10 +129,13 @@ pub mod runner {
 /// The interface for samestep-compose and samestep-cli, which pin this crate's version. It is not public.
 #[doc(hidden)]
 pub mod command {
+    pub use crate::campaign::TYPED_BYTES_MAX;
     pub use crate::campaign::command::evidence::{Original, RunEnd};
     pub use crate::campaign::command::guard::Abandoned;
     pub use crate::campaign::command::worker::Snapshots;
-    pub use crate::campaign::command::{Cause, ExplainedRun, Findings, Output, Search, inspect, replay, up};
+    pub use crate::campaign::command::{
+        Cause, ExplainedRun, Findings, Output, Search, ShrinkBudget, inspect, replay, up,
+    };
     pub use crate::campaign::environment::new_seed;
     pub use crate::campaign::search::tally::{StrategyTally, Tally};
     pub use crate::campaign::verdict::{KnownCause, Property, PropertyStatus, Verdict};

@@ -28,6 +28,7 @@ use crate::campaign::stopwatch::WallTimer;
 use crate::campaign::verdict::{KnownCause, Property, Verdict};
 use crate::campaign::{
     self, CAUSES_SHOWN_MAX, CampaignPlan, CampaignReport, FailedRun, IterationControl, Prelude,
+    TYPED_BYTES_MAX,
 };
 use crate::failure::Failure;
 use crate::failure::known::entry_for;
@@ -56,13 +57,22 @@ pub struct Search {
     pub shard: u64,
     pub jobs: Option<usize>,
     pub regressions: PathBuf,
-    pub shrink_time_max: Duration,
+    pub shrink_budget: ShrinkBudget,
     pub stops_at_first_failure: bool,
     /// Whether most runs are short, if the clients allow that.
     pub has_short_runs: bool,
     /// One in this many runs is repeated from its start.
     pub repeat_every: Option<u64>,
     pub snapshots: Snapshots,
+}
+
+/// The limit of shrinking.
+#[derive(Clone, Copy, Debug)]
+pub enum ShrinkBudget {
+    /// For each cause.
+    Runs(u32),
+    /// Real time, for all causes together.
+    Time(Duration),
 }
 
 /// The files that are written for a run.
@@ -206,6 +216,10 @@ impl Search {
     }
 
     fn into_plan(self, output: &Output) -> CampaignPlan {
+        let (shrink_runs_max, shrink_time_max) = match self.shrink_budget {
+            ShrinkBudget::Runs(runs) => (runs, Duration::MAX),
+            ShrinkBudget::Time(time) => (SHRINK_RUNS_MAX, time),
+        };
         CampaignPlan {
             name: self.name,
             seeds: Vec::new(),
@@ -217,8 +231,8 @@ impl Search {
             lists_runs: false,
             jobs: self.jobs.unwrap_or_else(jobs_of_machine),
             regressions: Some(self.regressions),
-            shrink_runs_max: SHRINK_RUNS_MAX,
-            shrink_time_max: self.shrink_time_max,
+            shrink_runs_max,
+            shrink_time_max,
             announces_as: Some(output.test()),
             stops_at_first_failure: self.stops_at_first_failure,
             check_every: self.repeat_every.unwrap_or(COMPARE_EVERY),
@@ -413,7 +427,11 @@ impl ExplainedRun {
         output: &Output,
         directory: &FailureDirectory,
     ) {
-        let command = output.test().replay_command(&self.line);
+        let command = if self.line.len() <= TYPED_BYTES_MAX {
+            output.test().replay_command(&self.line)
+        } else {
+            format!("{} DIRECTORY_OF_THIS_FILE", output.replayer)
+        };
         let mut files =
             explanation.files(&format!("{report}  reproduce with: {command}\n"), &self.line, &command);
         files.extend_from_slice(&output.files);

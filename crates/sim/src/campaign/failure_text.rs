@@ -49,7 +49,7 @@ pub(crate) fn failure_text(
     for run in &listed {
         let first = run.failures.first().map(ToString::to_string).unwrap_or_default();
         let line = escaped(first.lines().next().unwrap_or_default());
-        let _ = writeln!(output, "\n{}\n  {line}", test.replay_command(&run.line()));
+        let _ = writeln!(output, "\n{}\n  {line}", test.replay_command(&run.short_line()));
     }
     if failed > shown.len() + listed.len() {
         let _ = writeln!(output, "\nand {} more", failed - shown.len() - listed.len());

@@ -159,6 +159,8 @@ pub(crate) struct FailedRun {
     pub(crate) shrunk: Option<Shrunk>,
     /// The line that reproduces the failure: the shrunk run if there is one, otherwise the whole run.
     pub(crate) replay: Replay,
+    /// The run as it was found.
+    found: Replay,
     /// The hash of the run that `replay` selects.
     hash: u64,
     /// The files of the machine that the whole run has read.
@@ -183,6 +185,13 @@ impl FailedRun {
         } else {
             format!("seed {}", self.seed)
         }
+    }
+
+    /// The replay line, or that of the unshrunk run if a command cannot have it.
+    pub(crate) fn short_line(&self) -> String {
+        Some(self.line())
+            .filter(|line| line.len() <= TYPED_BYTES_MAX)
+            .unwrap_or_else(|| format!("{}{}", self.found, self.inputs))
     }
 
     /// The replay line.
@@ -216,6 +225,8 @@ impl CampaignReport {
     }
 }
 
+/// A longer replay line stays in its files.
+pub const TYPED_BYTES_MAX: usize = 16_000;
 /// Default maximum time to shrink failures.
 pub(crate) const SHRINK_TIME_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of causes whose first run is saved, shrunk and explained. The report has one line for each other

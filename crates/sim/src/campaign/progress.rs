@@ -56,12 +56,12 @@ impl<'a> Progress<'a> {
         });
     }
 
-    /// Reports that the failure of `seed` is being shrunk. `runs` is the number of runs made, and `choices` the number
-    /// of choices in the smallest run that still fails.
-    pub(crate) fn report_shrinking(&self, seed: u64, runs: u32, choices: usize) {
+    /// Reports that the failure of `seed` is being shrunk. `runs` is the number of runs made, and `faults` the number
+    /// of faults in the smallest run that still fails.
+    pub(crate) fn report_shrinking(&self, seed: u64, runs: u32, faults: usize) {
         self.print_throttled(|seconds| {
             format!(
-                "shrinking the failure of seed {seed}: the smallest failing run has {}, after {} in {seconds} s", counted(choices, "random choice", "random choices"), counted(runs as usize, "run", "runs")
+                "shrinking the failure of seed {seed}: the smallest failing run has {}, after {} in {seconds} s", counted(faults, "fault", "faults"), counted(runs as usize, "run", "runs")
             )
         });
     }

@@ -1,10 +1,11 @@
-//! Finds the fewest decisions that still make a run fail.
+//! Finds the fewest faults, and then the fewest decisions, that still make a run fail.
 //!
-//! A tape lists the decisions with a non-default outcome, so a subset of it is a simpler run. A cluster allows only some
-//! thirty runs, so the first steps remove faults, and many at once: all minor ones, then bursts, then sites. Later steps
-//! remove ever smaller chunks (Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", 2002), and
-//! lower the values that are left. The number of nodes and the durations are decisions too.
+//! A tape lists the decisions with a non-default outcome, so a subset of it is a simpler run. The first steps remove
+//! whole [`faults`]. The runs of a Compose file are slow, so they get no others. Later steps remove ever smaller chunks
+//! (Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", 2002), and lower the values that are
+//! left. The number of nodes and the durations are decisions too.
 
+mod faults;
 mod stalls;
 
 use std::collections::BTreeSet;
@@ -13,11 +14,12 @@ use crate::campaign::run_twice::run_twice;
 use crate::failure::Failure;
 use crate::failure::cause::DIVERGENCE;
 use crate::failure::rank::Rank;
-use crate::random::choice::{ChoiceFamily, ChoiceKey, SECTION_DECISIONS, Tape};
+use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape};
 use crate::random::settings::is_setting;
-use crate::random::stream::Stream;
+use crate::random::stream::{Stream, combine};
 use crate::run::RunReport;
 use crate::run::request::{Outcome, Request, Scenario};
+use crate::scenario::faults::strategy::Strategy;
 
 /// The result of shrinking.
 #[derive(Debug)]
@@ -30,19 +32,33 @@ pub(crate) struct Shrunk {
     /// The failures of the shrunk run.
     pub(crate) failures: Vec<Failure>,
     pub(crate) rank: Rank,
-    /// Number of decisions before shrinking.
+    pub(crate) fault_count: usize,
+    /// Numbers of faults and of decisions before shrinking.
+    pub(crate) faults_before: usize,
     pub(crate) choices_before: usize,
     /// Number of runs that were made.
     pub(crate) runs: u32,
-    /// Whether a limit ended the search.
+    /// Whether a limit ended the search. If not, each fault that is left is needed.
     pub(crate) is_cut_short: bool,
+    pub(crate) is_compose: bool,
+}
+
+impl Shrunk {
+    fn size(&self) -> (usize, usize) {
+        (self.fault_count, self.tape.len())
+    }
+}
+
+/// A reader counts faults, so they come first.
+fn size(report: &RunReport) -> (usize, usize) {
+    (report.fault_count, report.tape.len())
 }
 
 /// The limits of the search. At a limit, the best result so far is used.
 #[derive(Clone, Copy)]
 pub(crate) struct Limits<'a> {
     pub(crate) runs_max: u32,
-    /// Receives the number of runs made and of decisions left. Returns whether the time limit is reached.
+    /// Receives the number of runs made and of faults left. Returns whether the time limit is reached.
     pub(crate) is_late: &'a dyn Fn(u32, usize) -> bool,
 }
 
@@ -57,10 +73,11 @@ pub(crate) fn shrink_best(
     let mut best = shrink(scenario, failed, cause, limits)?;
     let mut seeds = Stream::from_seed(failed.seed).fork("simpler");
     for attempt in Attempt::all().take(OTHER_SEEDS_MAX) {
-        if best.tape.len() <= FEW
+        if best.is_compose
+            || best.tape.len() <= FEW
             || best.tape.keys().any(is_stall)
             || best.runs >= limits.runs_max
-            || (limits.is_late)(best.runs, best.tape.len())
+            || (limits.is_late)(best.runs, best.fault_count)
         {
             break;
         }
@@ -71,7 +88,7 @@ pub(crate) fn shrink_best(
         if is_divergence || outcome.cause().is_some_and(|found| found == cause) {
             let rest = Limits {
                 runs_max: limits.runs_max - best.runs,
-                is_late: &|runs, _| (limits.is_late)(best.runs + runs, best.tape.len()),
+                is_late: &|runs, _| (limits.is_late)(best.runs + runs, best.fault_count),
             };
             let shrunk = shrink(scenario, &Request::of_tape(request.seed, outcome.report.tape), cause, rest);
             let Some(mut shrunk) = shrunk else {
@@ -79,7 +96,8 @@ pub(crate) fn shrink_best(
                 continue;
             };
             let runs = best.runs + shrunk.runs;
-            if shrunk.tape.len() < best.tape.len() {
+            if shrunk.size() < best.size() {
+                shrunk.faults_before = best.faults_before;
                 shrunk.choices_before = best.choices_before;
                 best = shrunk;
             }
@@ -150,27 +168,41 @@ pub(crate) fn shrink(
         runs: 0,
         limits,
         best: None,
+        passed: BTreeSet::new(),
+        strategy: Strategy::Plain,
+        is_compose: false,
     };
-    search.try_run(failed.clone()).then_some(())?;
-    let choices_before = search.tape().len();
+    search.try_run(failed.clone(), usize::MAX).then_some(())?;
+    let (faults_before, choices_before) = size(search.best());
     search.attempts = DIVERGENCE_ATTEMPTS;
-    search.drop_settings();
-    search.isolate_stall();
     search.drop_faults();
-    search.drop_settings();
-    search.drop_groups(|key| Some(key.family));
-    search.drop_groups(|key| Some((key.family, key.place)));
-    // Decisions that are drawn again have no stalls.
-    if !search.tape().keys().any(is_stall) {
-        search.drop_setup();
+    let needed = (!search.is_over()).then_some(search.best().fault_count);
+    if search.is_compose {
+        search.drop_minor_faults();
+    } else {
+        search.drop_decisions();
     }
-    while (search.drop_pieces() | search.drop_shifting() | search.lower_values() | search.drop_pairs())
-        && !search.is_over()
-    {}
-    let is_cut_short = search.is_over();
-    let Search { seed, runs, best, .. } = search;
-    let RunReport { tape, hash, failures, rank, .. } = best?;
-    Some(Shrunk { seed, tape, hash, failures, rank, choices_before, runs, is_cut_short })
+    let is_cut_short = if search.is_compose {
+        needed != Some(search.best().fault_count) && search.is_over()
+    } else {
+        search.is_over()
+    };
+    let Search { seed, runs, best, is_compose, .. } = search;
+    let RunReport { tape, hash, failures, rank, fault_count, .. } = best?;
+    assert!(fault_count <= faults_before, "shrinking must not make a story longer");
+    Some(Shrunk {
+        seed,
+        tape,
+        hash,
+        failures,
+        rank,
+        fault_count,
+        faults_before,
+        choices_before,
+        runs,
+        is_cut_short,
+        is_compose,
+    })
 }
 
 struct Search<'a> {
@@ -185,24 +217,40 @@ struct Search<'a> {
     limits: Limits<'a>,
     /// The smallest run that fails.
     best: Option<RunReport>,
+    /// Hashes of the seeds and tapes that were tried in vain.
+    passed: BTreeSet<u64>,
+    /// Those of the smallest run.
+    strategy: Strategy,
+    is_compose: bool,
 }
 
 impl Search<'_> {
     /// Runs `tape`, and keeps the entries that the run uses if it still fails.
     fn try_tape(&mut self, tape: Tape) -> bool {
-        self.try_run(Request::of_tape(self.seed, tape))
+        let words = tape
+            .iter()
+            .flat_map(|(key, value)| [key.family as u64, key.place.into(), key.number.into(), *value]);
+        let hash = words.fold(self.seed, combine);
+        let faults_max = self.best().fault_count;
+        let fails =
+            !self.passed.contains(&hash) && self.try_run(Request::of_tape(self.seed, tape), faults_max);
+        // A difference between two runs can show at the next try.
+        self.passed.extend((!fails && !self.is_divergence).then_some(hash));
+        fails
     }
 
-    fn try_run(&mut self, request: Request) -> bool {
+    fn try_run(&mut self, request: Request, faults_max: usize) -> bool {
         if self.is_over() {
             return false;
         }
         self.runs += 1;
         let seed = request.seed;
         let outcome = self.run(&Request { keeps_tape: true, ..request });
-        let fails = self.fails(&outcome);
+        let fails = self.fails(&outcome) && outcome.report.fault_count <= faults_max;
         if fails {
             self.seed = seed;
+            self.strategy = outcome.strategy;
+            self.is_compose = outcome.is_compose();
             self.best = Some(outcome.report);
         }
         fails
@@ -227,18 +275,16 @@ impl Search<'_> {
         outcome.cause().is_some_and(|cause| cause == self.cause)
     }
 
-    /// Tries to remove faults in large steps. A run changes only from the first removed decision on, so these steps keep
-    /// latencies and schedules as long as possible.
-    fn drop_faults(&mut self) {
-        let is_minor = |key: &ChoiceKey| MINOR.contains(&key.family);
-        let is_timing = |key: &ChoiceKey| DEFAULTED.contains(&key.family);
-        if !self.try_without(|key| is_minor(key) || is_timing(key)) {
-            self.try_without(is_minor);
+    fn drop_decisions(&mut self) {
+        self.drop_groups(|key| Some(key.family));
+        self.drop_groups(|key| Some((key.family, key.place)));
+        // Decisions that are drawn again have no stalls.
+        if !self.tape().keys().any(is_stall) {
+            self.drop_setup();
         }
-        self.drop_groups(|key| is_fault(key).then_some(key.number / SECTION_DECISIONS));
-        self.try_without(is_timing);
-        self.drop_groups(|key| is_fault(key).then_some((key.family, key.place)));
-        self.try_without(|_| true);
+        while (self.drop_pieces() | self.drop_shifting() | self.lower_values() | self.drop_pairs())
+            && !self.is_over()
+        {}
     }
 
     /// Tries the default of each setting. That changes the whole run, so it is more likely to succeed with few faults.
@@ -282,17 +328,28 @@ impl Search<'_> {
     /// Tries to remove each group of decisions. `group` returns `None` for the decisions to keep.
     fn drop_groups<G: Ord + Copy>(&mut self, group: impl Fn(&ChoiceKey) -> Option<G>) {
         let groups: BTreeSet<G> = self.tape().keys().filter_map(&group).collect();
-        self.bisect(&groups.into_iter().collect::<Vec<_>>(), &group);
+        self.bisect(&groups.into_iter().collect::<Vec<_>>(), &group, |_| ());
     }
 
-    /// Tries to remove each half of the sorted `groups`, and then the halves of a half that is needed.
-    fn bisect<G: Ord + Copy>(&mut self, groups: &[G], group: &impl Fn(&ChoiceKey) -> Option<G>) {
+    /// Tries to remove each half of the sorted `groups`, and then the halves of a half that is needed. The later half
+    /// goes first, because the run before it stays exact. `after_removal` follows each success.
+    fn bisect<G: Ord + Copy>(
+        &mut self,
+        groups: &[G],
+        group: &impl Fn(&ChoiceKey) -> Option<G>,
+        after_removal: fn(&mut Self),
+    ) {
         let (earlier, later) = groups.split_at(groups.len() / 2);
         for half in [later, earlier] {
             let is_in_half =
                 |key: &ChoiceKey| group(key).is_some_and(|group| half.binary_search(&group).is_ok());
-            if !self.is_over() && !self.try_without(is_in_half) && half.len() > 1 {
-                self.bisect(half, group);
+            if self.is_over() {
+                return;
+            }
+            if self.try_without(is_in_half) {
+                after_removal(self);
+            } else if half.len() > 1 {
+                self.bisect(half, group, after_removal);
             }
         }
     }
@@ -400,7 +457,7 @@ impl Search<'_> {
     }
 
     fn is_over(&self) -> bool {
-        let left = self.best.as_ref().map_or(0, |best| best.tape.len());
+        let left = self.best.as_ref().map_or(0, |best| best.fault_count);
         self.runs >= self.limits.runs_max || (self.limits.is_late)(self.runs, left)
     }
 }
@@ -409,13 +466,6 @@ fn is_stall(key: &ChoiceKey) -> bool {
     key.family == ChoiceFamily::Code
 }
 
-fn is_fault(key: &ChoiceKey) -> bool {
-    MAJOR.contains(&key.family) || MINOR.contains(&key.family)
-}
-
-/// The families that decide whether servers go down, what their disks lose, and where threads stall.
-const MAJOR: [ChoiceFamily; 4] =
-    [ChoiceFamily::Code, ChoiceFamily::Node, ChoiceFamily::Event, ChoiceFamily::Disk];
 /// The families of faults that a run has by the hundred.
 const MINOR: [ChoiceFamily; 3] = [ChoiceFamily::Network, ChoiceFamily::Clock, ChoiceFamily::Buggify];
 /// Maximum number of decisions that are renumbered, and the maximum distance.

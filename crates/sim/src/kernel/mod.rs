@@ -203,6 +203,9 @@ impl<E> Kernel<E> {
         if let Some((node, effect)) = node.zip(effect) {
             self.faults.note_effect(node, effect);
         }
+        if matches!(family, FaultFamily::Crash | FaultFamily::CrashAndWipe) {
+            self.count_outage(Effect::Crash);
+        }
         self.faults.acted(self.now, family, node, detail);
         let node = u64::from(node.map_or(u32::MAX, |node| node.0));
         self.record([u64::from(b'F'), family as u64, node, 0], || Traced::Fault { family });

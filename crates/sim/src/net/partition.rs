@@ -6,6 +6,7 @@ use super::link::{LinkId, PARTITION_SITE, link_between};
 use super::{NetDue, Network, PartitionStrategy};
 use crate::kernel::event_queue::EventId;
 use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::fault_log::effects::Effect;
 use crate::kernel::fault_log::incident::Happened;
 use crate::kernel::{Kernel, NodeId};
 use crate::net::tcp::connection::{EndId, Side, TcpState};
@@ -203,6 +204,7 @@ impl Network {
         }
         self.review_all_probes(kernel);
         let id = self.partitions.next_id;
+        kernel.count_outage(Effect::Partition);
         kernel.incident(None, || Happened::Partitioned {
             id,
             links: links.iter().map(|link| link.nodes()).collect(),

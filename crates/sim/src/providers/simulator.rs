@@ -287,6 +287,7 @@ impl Simulator for NodeHandle {
                     kernel.faults.acted(kernel.now, FaultFamily::Crash, self.node, || text.clone());
                 }
             }
+            kernel.count_outage(Effect::Stall);
             kernel.incident(self.node, || Happened::AtCodeSite { action, text });
         });
     }

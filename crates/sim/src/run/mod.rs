@@ -85,6 +85,8 @@ pub(crate) struct RunReport {
     /// `None` if the run ended before its faults were healed, or before its clients ended if it has no faults.
     pub(crate) work: Option<Work>,
     pub(crate) rank: Rank,
+    /// See [`FaultLog::major_count`].
+    pub(crate) fault_count: usize,
     /// Whether the run ended before its system was ready.
     pub(crate) is_in_setup: bool,
     /// Whether the test sent a signal.
@@ -334,6 +336,7 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
         } else {
             Rank::Ordinary
         },
+        fault_count: core.kernel.faults.major_count(),
         is_in_setup: core.kernel.progress.is_in_setup,
         has_signals: !core.programs.signalled.is_empty(),
         tape: core.kernel.choices.used_tape(),

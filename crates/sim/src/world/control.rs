@@ -124,6 +124,7 @@ impl SimWorld {
         state.state = NodeState::Paused;
         core.nodes.note_special();
         let before = core.kernel.node.replace(node);
+        core.kernel.count_outage(Effect::Pause);
         core.kernel.record([u64::from(b'p'), 0, 0, 0], || Traced::NodePaused);
         core.kernel.node = before;
     }

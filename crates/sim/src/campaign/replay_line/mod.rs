@@ -197,7 +197,7 @@ fn parse_choice(text: &str) -> Option<(ChoiceKey, u64)> {
     Some((ChoiceKey { family, place, number }, value.parse().ok()?))
 }
 
-const TEXT_BYTES_MAX: usize = 16 * 1024 * 1024;
+pub(super) const TEXT_BYTES_MAX: usize = 256 << 20;
 
 #[cfg(test)]
 mod tests {

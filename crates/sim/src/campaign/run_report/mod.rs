@@ -26,8 +26,11 @@ pub(super) fn run_text(
 ) -> String {
     explain(scenario, run, |parts, explanation| {
         let mut output = parts.whole();
-        let command = test.replay_command(&run.line());
+        let command = test.replay_command(&run.short_line());
         let _ = writeln!(output, "  reproduce with: {command}");
+        if run.short_line() != run.line() {
+            output += LONG_LINE;
+        }
         match directory {
             Some(directory) => output += &directory.write(&explanation.files(&output, &run.line(), &command)),
             None => _ = writeln!(output, "  view with:      SIM_TIMELINE=run.html {command}"),
@@ -82,14 +85,25 @@ impl Parts {
 
 fn heading(run: &FailedRun) -> String {
     let Some(shrunk) = &run.shrunk else { return format!("{}\n", run.name()) };
-    let cut = if shrunk.is_cut_short { ", stopped by a limit" } else { "" };
-    format!(
-        "{}, shrunk from {} to {} in {}{cut}\n",
-        run.name(),
+    let runs = counted(shrunk.runs as usize, "run", "runs");
+    let faults = counted(shrunk.faults_before, "fault", "faults");
+    let choices = format!(
+        "from {} to {}",
         counted(shrunk.choices_before, "random choice", "random choices"),
-        shrunk.tape.len(),
-        counted(shrunk.runs as usize, "run", "runs")
-    )
+        shrunk.tape.len()
+    );
+    let change = match (shrunk.fault_count < shrunk.faults_before, shrunk.is_compose) {
+        (true, true) => format!("shrunk from {faults} to {} in {runs}", shrunk.fault_count),
+        (true, false) => format!("shrunk from {faults} to {} and {choices} in {runs}", shrunk.fault_count),
+        (false, true) => format!("with {faults} after {runs} of shrinking"),
+        (false, false) => format!("shrunk {choices} in {runs}"),
+    };
+    let end = match shrunk.fault_count {
+        _ if shrunk.is_cut_short => ", stopped by a limit",
+        0 => "",
+        _ => ": each fault is needed",
+    };
+    format!("{}, {change}{end}\n", run.name())
 }
 
 /// Whether a search repeats the run to find source lines. A long run of executables costs seconds, and its threads
@@ -125,6 +139,7 @@ pub(super) fn request_with_events(replay: &Replay) -> Request {
     Request { keeps_tape: true, keep: Keep::Last(EVENTS_KEPT_MAX), ..replay.request() }
 }
 
+const LONG_LINE: &str = "  that command has the unshrunk run. The shrunk line is too long for one, and is in the regression file\n";
 /// A run with more events keeps only the last ones when it is explained. All of them could use up the memory.
 const EVENTS_KEPT_MAX: usize = 10_000_000;
 /// How often a run of a search is repeated to locate a difference that its hash has shown.

@@ -5,10 +5,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::campaign::progress::{Progress, print_now};
+use crate::campaign::replay_line::TEXT_BYTES_MAX;
 use crate::campaign::replay_line::regressions::{self, RegressionsError};
 use crate::campaign::search::Campaign;
 use crate::campaign::shrink::{Limits, Shrunk, shrink_best};
 use crate::campaign::{CAUSES_SHOWN_MAX, FailedRun};
+use crate::failure::limit::is_stop_requested;
 use crate::failure::rank::Rank;
 use crate::run::request::Request;
 
@@ -116,11 +118,8 @@ impl Campaign<'_> {
             let added = regressions::add(path, &first, &run.inputs, &what_failed);
             added.inspect_err(|error| self.note_of_file(path, error)).unwrap_or(false)
         });
-        run.shrunk = self.shrink(run);
-        let Some(shrunk) = run.shrunk.as_ref().filter(|shrunk| shrunk.tape.len() <= CHOICES_PRINTED_MAX)
-        else {
-            return;
-        };
+        run.shrunk = self.shrink(run).filter(|shrunk| shrunk.tape.len() <= CHOICES_MAX);
+        let Some(shrunk) = &run.shrunk else { return };
         run.replay.seed = shrunk.seed;
         run.replay.tape = run.replay.outline().join(Some(shrunk.tape.clone()));
         run.rank = shrunk.rank;
@@ -151,9 +150,9 @@ impl Campaign<'_> {
             outcome
         };
         let progress = Progress::start(&self.plan.name);
-        let is_late = |runs, choices| {
-            progress.report_shrinking(replay.seed, runs, choices);
-            progress.elapsed() >= time_max
+        let is_late = |runs, faults| {
+            progress.report_shrinking(replay.seed, runs, faults);
+            progress.elapsed() >= time_max || is_stop_requested()
         };
         let limits = Limits { runs_max: self.plan.shrink_runs_max, is_late: &is_late };
         let shrunk = shrink_best(&scenario, &replay.request(), &run.cause, limits);
@@ -166,7 +165,7 @@ impl Campaign<'_> {
     }
 }
 
-/// A longer tape is not printed. The replay line then reproduces the run unshrunk.
-const CHOICES_PRINTED_MAX: usize = 500;
+/// The line of a longer tape could exceed the limit of its parser.
+const CHOICES_MAX: usize = TEXT_BYTES_MAX / 64;
 /// Number of failed runs after which a report that does not list all runs keeps only new causes.
 const FAILED_RUNS_KEPT: usize = 100;

@@ -362,6 +362,7 @@ impl Campaign<'_> {
             is_without_faults,
             failures: report.failures,
             shrunk: None,
+            found: replay.clone(),
             replay,
             hash: report.hash,
             inputs,

@@ -3,35 +3,50 @@
 //! A race needs one stall at the right moment, and removing any earlier decision moves that moment. So this step only
 //! removes late stalls, which shows the site. It then searches again, with ever fewer stalls at that site alone.
 
-use super::{DEFAULTED, MINOR, Search, is_stall};
+use super::{DEFAULTED, MINOR, Search, is_stall, size};
 use crate::random::choice::ChoiceKey;
 use crate::random::stream::{Stream, scale};
+use crate::run::RunReport;
 use crate::run::request::Request;
 use crate::world::nodes::code_sites::SiteFault;
 
 impl Search<'_> {
+    /// The search adds stalls on its way. If it ends with more than it began with, it is undone.
     pub(super) fn isolate_stall(&mut self) {
-        if self.try_without(is_stall) {
-            return;
+        if self.stalls().len() > if self.is_compose { STALLS_TO_BISECT } else { 0 } {
+            let mut least = (self.seed, self.best().clone());
+            self.search_stall(&mut least);
+            self.seed = least.0;
+            self.best = Some(least.1);
         }
-        self.drop_late_stalls();
+    }
+
+    /// `least` has the seed and the report of the smallest run so far.
+    fn search_stall(&mut self, least: &mut (u64, RunReport)) {
+        let mut keep = |search: &Self| {
+            if size(search.best()) <= size(&least.1) {
+                *least = (search.seed, search.best().clone());
+            }
+        };
         let mut random = Stream::from_seed(self.seed).fork("stalls");
         let mut attempts = ATTEMPTS_TO_CONFIRM;
         let mut count = STALLS_TO_CONFIRM;
-        while self.stalls().len() > 1 || !self.try_without(is_noise) {
+        while self.stalls().len() > 1 || !self.try_without(moves_hits) {
             let suspects = self.suspects();
             let mut suspects = suspects.iter().cycle().take(attempts);
             if !suspects.any(|suspect| !self.is_over() && self.try_elsewhere(*suspect, count, &mut random)) {
                 return;
             }
             self.drop_late_stalls();
+            keep(self);
             attempts = ATTEMPTS;
             count = self.stalls().len().div_ceil(4);
         }
+        keep(self);
     }
 
     /// Bisects for the fewest first stalls that fail, and then tries the last of them alone.
-    fn drop_late_stalls(&mut self) {
+    pub(super) fn drop_late_stalls(&mut self) {
         let mut too_few = 0;
         while too_few + 1 < self.stalls().len() && !self.is_over() {
             let count = too_few.midpoint(self.stalls().len());
@@ -59,7 +74,7 @@ impl Search<'_> {
     /// Tries a run with the same major faults, and with up to `count` stalls like `suspect` at random hits of its site.
     fn try_elsewhere(&mut self, suspect: SiteFault, count: usize, random: &mut Stream) -> bool {
         let mut tape = self.tape().clone();
-        tape.retain(|key, _| !is_stall(key) && !is_noise(key));
+        tape.retain(|key, _| !is_stall(key) && !moves_hits(key));
         let span = (u64::from(suspect.key.number) + 1).max(count as u64);
         for _ in 0..count {
             let number = u32::try_from(scale(random.next_u64(), span)).expect("a span must be short");
@@ -70,7 +85,7 @@ impl Search<'_> {
         // Most attempts pass, so they end early.
         let brief = Request { until_event: Some(self.best().events.saturating_mul(2)), ..request.clone() };
         self.runs += 1;
-        self.fails(&self.run(&brief)) && self.try_run(request)
+        self.fails(&self.run(&brief)) && self.try_run(request, usize::MAX)
     }
 
     fn stalls(&self) -> &[SiteFault] {
@@ -78,10 +93,12 @@ impl Search<'_> {
     }
 }
 
-fn is_noise(key: &ChoiceKey) -> bool {
+fn moves_hits(key: &ChoiceKey) -> bool {
     DEFAULTED.contains(&key.family) || MINOR.contains(&key.family)
 }
 
+/// For a Compose file, it is cheaper to try this many without each of them.
+const STALLS_TO_BISECT: usize = 8;
 const SUSPECTS_MAX: usize = 4;
 /// The runs that may show that one site is enough, and the stalls of each.
 const ATTEMPTS_TO_CONFIRM: usize = 80;

@@ -4,10 +4,12 @@ use std::rc::Rc;
 use crate::assertions::Checks;
 use crate::campaign::shrink::{Limits, shrink, shrink_best};
 use crate::failure::Failure;
-use crate::random::choice::{Chance, ChoiceFamily, ChoiceKey, Choices, Tape};
+use crate::random::choice::{Chance, ChoiceFamily, ChoiceKey, Choices, Tape, branch_key, code_key};
+use crate::random::stream::combine;
 use crate::run::RunPlan;
 use crate::run::request::{Outcome, Request};
 use crate::run::run_one;
+use crate::world::nodes::code_sites::SiteFault;
 use crate::world::{SimWorld, WorldConfig};
 
 /// A run of 600 decisions that fails if two of them, and one value, are as they must be.
@@ -93,4 +95,52 @@ fn shrinking_stops_at_the_time_limit_and_keeps_its_best_run() {
     let shrunk = shrunk.unwrap();
     assert!(shrunk.is_cut_short && shrunk.runs == 12, "{shrunk:?}");
     assert_eq!(two_faults(&Request::of_tape(seed, shrunk.tape)).failure(), outcome.failure());
+}
+
+/// A run that fails or passes by a hash of its decisions. A removed decision can add faults, as a missed repair does.
+fn chaotic(request: &Request) -> Outcome {
+    let mut choices = Choices::of(request.seed, request.tape.clone(), true);
+    let (mut hash, mut stalls) = (request.seed, Vec::new());
+    for section in 1..6 {
+        choices.begin_section(section);
+        for family in [ChoiceFamily::Node, ChoiceFamily::Latency, ChoiceFamily::Event] {
+            hash = combine(hash, choices.pick(family, 64, 2));
+        }
+    }
+    for (key, outcome) in (0..40).map(|_| choices.at_code_site(7, |_| 1)).filter(|(_, outcome)| *outcome > 0)
+    {
+        hash = combine(hash, key.number.into());
+        stalls.push(SiteFault { key, outcome, is_race: false });
+    }
+    let mut outcome = two_faults(&Request::of_tape(request.seed, Tape::new()));
+    outcome.report.tape = choices.used_tape();
+    outcome.report.fault_count = stalls.len() + usize::from(hash.to_le_bytes()[3] % 8);
+    let fails = !stalls.is_empty() && hash.is_multiple_of(3);
+    outcome
+        .report
+        .failures
+        .extend(fails.then(|| Failure::Check { name: "lost".into(), message: String::new() }));
+    outcome.report.code_sites.faults = stalls;
+    outcome
+}
+
+#[test]
+fn no_budget_makes_a_story_longer() {
+    let requests =
+        (0..).map(|seed| Request::of_tape(seed, Tape::from([(branch_key(0), 0), (code_key(7), 8)])));
+    let mut removed = 0;
+    for request in requests.filter(|request| chaotic(request).failure().is_some()).take(12) {
+        let mut faults_max = chaotic(&request).report.fault_count;
+        for budget in 1..40 {
+            let shrunk = shrink_best(&chaotic, &request, "lost", runs(budget)).unwrap();
+            let again = chaotic(&Request::of_tape(shrunk.seed, shrunk.tape));
+            assert!(
+                again.failure().is_some() && again.report.fault_count <= faults_max,
+                "{request:?}, {budget} runs"
+            );
+            removed += faults_max - again.report.fault_count;
+            faults_max = again.report.fault_count;
+        }
+    }
+    assert!(removed > 12, "{removed}");
 }

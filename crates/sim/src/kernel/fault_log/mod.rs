@@ -6,7 +6,8 @@
 
 pub(crate) mod effects;
 pub(crate) mod incident;
-pub(crate) mod output;
+mod major;
+mod output;
 
 use std::fmt;
 use std::ops::Range;
@@ -225,6 +226,7 @@ pub struct FaultLog {
     events: Option<Vec<FaultEvent>>,
     /// For each node, one bit per [`Effect`](effects::Effect).
     effects: Vec<u32>,
+    outages: major::Outages,
     incidents: Vec<Incident>,
     /// The memory of the lines of output among them.
     output_bytes: usize,
@@ -239,6 +241,7 @@ impl FaultLog {
             counts: [0; FaultFamily::ALL.len()],
             events: None,
             effects: Vec::new(),
+            outages: major::Outages::default(),
             incidents: Vec::new(),
             output_bytes: 0,
             disk_paths: Vec::new(),

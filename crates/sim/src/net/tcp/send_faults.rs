@@ -180,6 +180,7 @@ impl Network {
             let unit = if bytes == 1 { "byte" } else { "bytes" };
             format!("{to} gets {} of {bytes} {unit} from {from}, and then {effect}", hit.prefix)
         };
+        kernel.count_outage(Effect::Send);
         kernel.incident(Some(nodes[0]), || Happened::Operated(text()));
         let family = match hit.cut {
             Cut::Reset => FaultFamily::RandomClose,

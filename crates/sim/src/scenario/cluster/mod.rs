@@ -28,6 +28,7 @@ use crate::failure::panic_hook::take_location;
 use crate::failure::record::Record;
 use crate::kernel::Down;
 use crate::kernel::NodeId;
+use crate::kernel::fault_log::effects::Effect;
 use crate::kernel::fault_log::incident::Happened;
 use crate::providers::SimTimeProvider;
 use crate::scenario::context::{Inner, LocalityInfo, Peer, SimContext};
@@ -302,7 +303,10 @@ impl Cluster {
         let Ok(world) = self.shared.world.upgrade() else { return };
         let time = SimTimeProvider::new(&world);
         for node in indices.iter().map(|index| self.node(*index)).filter(|node| world.is_up(*node)) {
-            enter(world.shared.id, |core| core.kernel.incident(Some(node), || Happened::ShutdownRequested));
+            enter(world.shared.id, |core| {
+                core.kernel.count_outage(Effect::Restart);
+                core.kernel.incident(Some(node), || Happened::ShutdownRequested);
+            });
         }
         drop(world);
         let until = time.now() + grace;

@@ -8,7 +8,7 @@ mod choose;
 mod decider;
 mod driver;
 mod events;
-mod operator;
+pub(crate) mod operator;
 mod outage;
 pub(crate) mod plan;
 pub(crate) mod strategies;

@@ -107,3 +107,8 @@ const FIRST_SITE: u32 = 16;
 pub(super) const POLL_TIME: Duration = Duration::from_millis(50);
 pub(super) const GRACE: Duration = Duration::from_secs(5);
 const DOWNTIME: Duration = Duration::from_millis(10);
+
+/// Whether the operator makes the decisions at this site of [`ChoiceFamily::Node`], unless the test has very many members.
+pub(crate) const fn is_operator_site(site: u32) -> bool {
+    site >= 64 + FIRST_SITE
+}
