@@ -58,7 +58,7 @@ impl<'a> Explanation<'a> {
     pub(crate) fn brief(&self) -> String {
         let story = &self.timeline.story;
         let major: Vec<Entry> = story.iter().filter(|entry| !entry.is_minor()).cloned().collect();
-        if major.is_empty() || self.outcome.report.tape.len() <= FEW_DECISIONS {
+        if major.iter().all(Entry::is_exit) || self.outcome.report.tape.len() <= FEW_DECISIONS {
             return story_text(story) + &self.decisions_text() + &self.failures_text();
         }
         story_text(&major) + &self.failures_text()

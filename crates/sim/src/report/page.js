@@ -96,6 +96,9 @@ data.marks.filter(mark => mark[KIND] === NODE).forEach(mark => {
   bands.push(band);
   openBands.set(mark[LANE], band);
 });
+data.story.filter(entry => entry.kind === 'exit' && entry.until_ns).forEach(entry => {
+  bands.push({ lane: data.lanes.lastIndexOf(entry.nodes[0]), what: 'down', start: entry.time_ns, end: entry.until_ns });
+});
 // Partitions that overlap become one band.
 const lastPartitions = new Map();
 data.story.filter(entry => entry.kind === 'partition').forEach(entry => entry.nodes.forEach(name => {

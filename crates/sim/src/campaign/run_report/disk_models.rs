@@ -40,6 +40,7 @@ pub(super) fn disk_model_text(
     };
     match again {
         Some(_) if report.has_ext4 => "  whole pages:    it fails too, so it needs no torn page\n".to_owned(),
+        None if report.has_ext4 && runs == 0 => format!("  whole pages:    {missed}\n"),
         None if report.has_ext4 => format!(
             "  whole pages:    {missed}. This run needs a torn page. A disk with sectors of 512 bytes can leave one, \
              and one with sectors of 4 KiB should not\n"

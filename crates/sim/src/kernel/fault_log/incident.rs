@@ -10,7 +10,7 @@ use samestep_provider_traits::simulator::SiteAction;
 
 use crate::kernel::fault_log::FaultLog;
 use crate::kernel::time::SimTime;
-use crate::kernel::trace::Traced;
+use crate::kernel::trace::{OUTPUT, Traced};
 use crate::kernel::{Kernel, NodeId};
 
 #[derive(Clone, Debug)]
@@ -48,6 +48,9 @@ pub(crate) enum Happened {
     /// The crash left the page at this offset of a file partly old and partly new.
     TornPage(PathBuf, u64),
     Rebooted,
+    /// The program of a server has ended by itself, as this sentence says.
+    Exited(String),
+    ProgramStarted,
     Paused,
     Resumed,
     /// A thread of an executable had a fault at an instruction. `text` names both.
@@ -99,9 +102,6 @@ pub(crate) enum Undone {
     OldEntry,
     OldMode,
 }
-
-/// The name of the notes that hold lines of output.
-pub(crate) const OUTPUT: &str = "output";
 
 impl FaultLog {
     /// The incidents that can explain a failure. A failed run still completes its last instant, in which it may heal

@@ -1,6 +1,7 @@
 //! The story of a run: its faults in words, in the order in which they began.
 
 mod crashes;
+mod exits;
 mod families;
 mod partitions;
 mod text;
@@ -70,6 +71,10 @@ impl Kind {
 }
 
 impl Entry {
+    pub(super) fn is_exit(&self) -> bool {
+        self.kind == Kind::Exit
+    }
+
     pub(super) fn is_minor(&self) -> bool {
         self.kind == Kind::Minor
     }
@@ -125,6 +130,7 @@ pub(super) fn story(log: &FaultLog, nodes: &[String]) -> Vec<Entry> {
     {
         entries.push(Entry::new(end, Kind::Heal, Vec::new(), "all faults are healed".to_owned()));
     }
+    entries.extend(exits::entries(incidents));
     entries.sort_by_key(|entry| (entry.time, entry.event));
     entries
 }

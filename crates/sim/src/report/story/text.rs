@@ -10,10 +10,9 @@ use crate::report::words::{counted, excerpt, list, seconds};
 pub(in crate::report) fn story_text(story: &[Entry]) -> String {
     let (minor, major): (Vec<&Entry>, Vec<&Entry>) = story.iter().partition(|entry| entry.is_minor());
     let mut text = String::new();
-    if story.is_empty() {
+    if story.iter().all(Entry::is_exit) {
         text.push_str("  faults: none\n");
-    }
-    if !major.is_empty() {
+    } else if !major.is_empty() {
         text.push_str("  faults:\n");
     }
     let shown = shown(&major);
@@ -50,6 +49,7 @@ fn shown(entries: &[&Entry]) -> BTreeSet<usize> {
     let of_kinds = |kinds: &[Kind]| -> Vec<usize> {
         middle.clone().rev().filter(|index| kinds.contains(&entries[*index].kind)).collect()
     };
+    shown.extend(of_kinds(&[Kind::Exit]).into_iter().take(CRASHES));
     let mut crashes = of_kinds(&[Kind::Crash]);
     crashes.sort_by_key(|index| Reverse((entries[*index].is_severe, entries[*index].nodes.len())));
     for crash in crashes.into_iter().take(CRASHES) {

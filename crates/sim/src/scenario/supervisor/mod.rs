@@ -156,6 +156,7 @@ impl Supervisor {
             process.handle_start(now);
             let line = format!("{} starts", process.policy.name);
             inner.narrate(core, &line);
+            core.kernel.incident(inner.nodes.get(index).copied(), || Happened::ProgramStarted);
             inner.count_as_up(core, index, true);
         });
     }
@@ -322,6 +323,7 @@ impl Inner {
         {
             let line = format!("after {fault}, {}", narrated(&exit, &name));
             let restart_at = process.handle_allowed_exit(now, exit);
+            core.kernel.incident(Some(self.nodes[index]), || Happened::Exited(line.clone()));
             self.narrate(core, &line);
             self.count_as_up(core, index, false);
             return Some(restart_at);
@@ -346,6 +348,9 @@ impl Inner {
         let is_success = exit.is_success();
         let restart_at = process.handle_exit(now, exit);
         let is_expected = is_success && (process.is_job() || process.policy.role == Role::TemplateHost);
+        if process.policy.role == Role::Server && !is_expected && self.faults.is_some() {
+            core.kernel.incident(Some(self.nodes[index]), || Happened::Exited(line.clone()));
+        }
         // Restarts are usual in the first start.
         if restart_at.is_some() && !is_expected && !is_signal && self.faults.is_some() {
             core.diagnostics.warn(&format!("restart of {name}"), &format!("a restart hid an exit: {line}"));
