@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use samestep_compose::Exec;
-use samestep_sim::command::replay;
+use samestep_sim::command::{SAVED_FILE, replay};
 
 use crate::args::ReplayArgs;
 use crate::files::{Files, read_json};
@@ -30,9 +30,11 @@ pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
             .map(|()| 0);
     }
     if let Some(service) = args.exec {
+        // The run of the command ends early, so only a whole one has the saved hash.
+        let whole = project.replay(&line)?;
+        whole.original().warnings.lines().filter(|it| it.contains("another run than")).for_each(note);
         return project.exec(&line, &Exec { at: args.at, service, words: args.command }, note);
     }
-    let saved = read_json(&Path::new(&args.failure).join("report.json")).unwrap_or_default();
     let output = files.output(&project, directory)?;
     let run = replay(&line, &output, args.logs.then(log_printer), &|test| project.define(test))?;
     // The report begins with a warning for each change since the failure.
@@ -42,13 +44,6 @@ pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
         report = rest;
     }
     print(&format!("{report}{}", files_text(&run)));
-    if let Some((now, before)) = run.failure.as_deref().zip(saved["failure"]["message"].as_str())
-        && now != before
-    {
-        note(&format!(
-            "warning: the project has changed, because the saved failure was another one: {before}"
-        ));
-    }
     Ok(if run.is_abandoned { INCONCLUSIVE } else { run.failure.is_some().into() })
 }
 
@@ -63,7 +58,13 @@ fn find(args: &ReplayArgs) -> Result<(Files, String, PathBuf)> {
         .into());
     }
     if path.is_dir() || !args.failure.starts_with(|letter: char| letter.is_ascii_digit()) {
-        let line = read_json(&path.join("report.json"))?["replay"].as_str().unwrap_or_default().to_owned();
+        let report = read_json(&path.join("report.json"))?;
+        let [line, message] =
+            [&report["replay"], &report["failure"]["message"]].map(|it| it.as_str().unwrap_or_default());
+        // Releases did not write that file.
+        let saved =
+            std::fs::read_to_string(path.join(SAVED_FILE)).ok().filter(|saved| saved.starts_with(line));
+        let line = saved.unwrap_or_else(|| format!("{line} # {message}"));
         let parent = path.parent().filter(|it| path.file_name().is_some() && *it != Path::new(""));
         return Ok((
             Files::of_failure(path, args.project.selection(&[]))?,

@@ -48,7 +48,7 @@ pub(crate) fn run(args: &TestArgs) -> Result<u8> {
         name: project.name().to_owned(),
         control: args.time.map_or(IterationControl::FixedCount(runs), IterationControl::TimeLimit),
         master_seed,
-        shard: shard as u64,
+        shard: (shard, shard_count),
         jobs: args.jobs.map(NonZeroUsize::get),
         regressions: files.regressions(),
         shrink_budget: args.shrink,

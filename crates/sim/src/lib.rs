@@ -132,9 +132,10 @@ pub mod command {
     pub use crate::campaign::TYPED_BYTES_MAX;
     pub use crate::campaign::command::evidence::{Original, RunEnd};
     pub use crate::campaign::command::guard::Abandoned;
+    pub use crate::campaign::command::replay::{inspect, replay};
     pub use crate::campaign::command::worker::Snapshots;
     pub use crate::campaign::command::{
-        Cause, ExplainedRun, Findings, Output, Search, ShrinkBudget, inspect, replay, up,
+        Cause, ExplainedRun, Findings, Output, SAVED_FILE, Search, ShrinkBudget, up,
     };
     pub use crate::campaign::environment::new_seed;
     pub use crate::campaign::search::tally::{StrategyTally, Tally};

@@ -17,12 +17,16 @@ pub(super) struct Config {
     #[serde(rename = "config")]
     process: Option<Process>,
     rootfs: RootFs,
+    created: Option<serde_json::Value>,
+    #[serde(skip)]
+    id: String,
 }
 
 impl Config {
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, Cause> {
-        serde_json::from_slice(bytes)
-            .map_err(|error| Cause::malformed(format!("invalid configuration: {error}")))
+        let parsed = serde_json::from_slice(bytes)
+            .map_err(|error| Cause::malformed(format!("invalid configuration: {error}")))?;
+        Ok(Self { id: Digest::of(bytes).as_hex()[..12].to_owned(), ..parsed })
     }
 
     /// The digests of the uncompressed layers, from the lowest.
@@ -45,6 +49,8 @@ impl Config {
         }
         Ok(Image {
             root,
+            id: self.id.clone(),
+            created: self.created.as_ref().and_then(|it| it.as_str()).map(str::to_owned),
             user: non_empty(process.user),
             environment: environment.into_iter().collect(),
             entrypoint: process.entrypoint.filter(|words| *words != [""]).unwrap_or_default(),

@@ -43,6 +43,10 @@ use crate::file::Healthcheck;
 pub(crate) struct Image {
     /// A directory of the cache, which must not be changed.
     pub(crate) root: PathBuf,
+    /// The first digits of the digest of its configuration, as `docker images` shows them.
+    pub(crate) id: String,
+    /// The time of its build, in the format of RFC 3339.
+    pub(crate) created: Option<String>,
     /// `USER` or `USER:GROUP`, as names or ids.
     pub(crate) user: Option<String>,
     /// Sorted by name, with each name once.

@@ -234,6 +234,12 @@ impl Plan {
         faults.has_new_addresses.then(|| movable.map(|it| it.name.clone()).collect())
     }
 
+    /// The images of all versions, by their names.
+    pub(crate) fn images(&self) -> impl Iterator<Item = (&String, &Image)> {
+        let versions = self.containers.iter().flat_map(|first| [first].into_iter().chain(&first.upgrades));
+        versions.filter_map(|it| it.service.image.as_ref().zip(it.root.image.as_ref()))
+    }
+
     /// The name of a test command in messages.
     pub(crate) fn name_of(&self, command: &Command) -> String {
         format!("{} in {}", command.name, self.containers[command.container].name)

@@ -112,6 +112,7 @@ fn supervision(plan: &Plan) -> Supervision {
         movable: plan.movable(),
         changes: plan.changes.clone(),
         values: plan.values.clone(),
+        images: plan.images().map(|(name, image)| (name.clone(), image.id.clone())).collect(),
     }
 }
 

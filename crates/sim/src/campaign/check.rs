@@ -1,6 +1,7 @@
 //! Runs a test over many seeds, and fails like an ordinary test.
 
 use crate::campaign::SHRINK_TIME_MAX;
+use crate::campaign::replay_line::saved::other_path;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,7 +24,6 @@ use crate::failure::Failure;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
-use crate::random::choice::is_branched;
 use crate::report::{Advice, Explanation, FailureDirectory, Timeline, export, prepare_export};
 use crate::run::inference::Runner;
 use crate::run::request::{Outcome, Request, Scenario};
@@ -566,14 +566,10 @@ pub(crate) fn show_run(
 
 /// Says that a replay line did not fail. That shows a fix only if the line still describes the same run.
 pub(super) fn passed_replay_text(replay: &Replay, outcome: &Outcome) -> String {
-    let tape = replay.tape.iter().filter(|tape| !is_branched(tape)).flatten();
-    let unused = tape.filter(|(key, _)| !outcome.report.tape.contains_key(key)).count();
-    let hint = match unused {
-        _ if outcome.has_older_model() => {
-            "a correction may have changed the run, so its bug may remain".to_owned()
-        }
-        0 => Advice::CheckLine.text(outcome.is_compose()).to_owned(),
-        _ => format!("the run did not reach {unused} of the line's decisions, so it has taken another path"),
+    let hint = if outcome.has_older_model() {
+        "a correction may have changed the run, so its bug may remain".to_owned()
+    } else {
+        other_path(replay, outcome).unwrap_or_else(|| Advice::CheckLine.text(outcome.is_compose()).to_owned())
     };
     format!("this replay passes: {hint}. To confirm a fix, search again\n")
 }

@@ -5,6 +5,7 @@ pub(crate) mod evidence;
 pub(crate) mod guard;
 mod message;
 mod pool;
+pub(crate) mod replay;
 pub(crate) mod worker;
 
 use std::collections::BTreeMap;
@@ -13,15 +14,14 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::campaign::check::{COMPARE_EVERY, SHRINK_RUNS_MAX, passed_replay_text, test_scenario};
+use crate::campaign::check::{COMPARE_EVERY, SHRINK_RUNS_MAX, test_scenario};
 use crate::campaign::environment::{TestName, seed_of_shard};
 use crate::campaign::failure_text::{notes, reach_text, unused_faults_text, warnings_text};
 use crate::campaign::parallel::jobs_of_machine;
 use crate::campaign::progress::{print_now, with_reports_of_long_runs};
 use crate::campaign::replay_line::inputs::Inputs;
-use crate::campaign::replay_line::{Replay, parse_line, regressions};
+use crate::campaign::replay_line::{Replay, regressions};
 use crate::campaign::run_report::{explain, request_with_events};
-use crate::campaign::run_twice::compare_with_repetitions;
 use crate::campaign::search::outlines::{Lengths, OWN_STARTS_FIRST, Obstacle};
 use crate::campaign::search::tally::Tally;
 use crate::campaign::stopwatch::WallTimer;
@@ -35,8 +35,6 @@ use crate::failure::known::entry_for;
 use crate::failure::limit::{Limit, is_stop_requested};
 use crate::failure::stuck::with_watch;
 use crate::report::{Explanation, FailureDirectory, counted};
-use crate::run::inference::Runner;
-use crate::run::inspection::Inspection;
 use crate::run::listener::Listener;
 use crate::run::request::{Outcome, Request, Scenario};
 use crate::scenario::Test;
@@ -53,8 +51,8 @@ pub struct Search {
     pub name: String,
     pub control: IterationControl,
     pub master_seed: u64,
-    /// The number of this shard, from 1.
-    pub shard: u64,
+    /// The number of this shard, from 1, and the number of all.
+    pub shard: (usize, usize),
     pub jobs: Option<usize>,
     pub regressions: PathBuf,
     pub shrink_budget: ShrinkBudget,
@@ -93,6 +91,8 @@ pub struct Findings {
     pub verdict: Verdict,
     /// Number of runs. The run without faults counts only if it has a failure, known or not.
     pub runs: usize,
+    /// Number of those that repeat saved failures.
+    pub saved_runs: usize,
     /// Number of those with a failure that is not known.
     pub failed_runs: usize,
     /// Whether the system becomes ready, and then fails without any fault.
@@ -139,6 +139,8 @@ pub struct ExplainedRun {
     pub is_abandoned: bool,
     /// The replay line.
     pub line: String,
+    /// Its line for a regression file, with the facts of the run.
+    pub saved: Option<String>,
     /// The report for a terminal.
     pub text: String,
     /// The directory of its files. `None` if there are too many causes, or if the text ends with an error.
@@ -154,7 +156,7 @@ impl Search {
         listener: Listener,
         define: &(dyn Fn(&mut Test) + Sync),
     ) -> Result<Findings, Box<dyn Error>> {
-        regressions::read_lines(&self.regressions)
+        let saved = regressions::read_lines(&self.regressions)
             .map_err(|error| format!("{}: {}", self.regressions.display(), with_causes(&error)))?;
         let directory = &FailureDirectory::for_search(output.directory.clone());
         let scenario = test_scenario(define);
@@ -173,11 +175,15 @@ impl Search {
         start.report.trace = Vec::new();
         start.report.payloads.clear();
         let full_time = timer.elapsed();
-        let (snapshots, has_short_runs) = (self.snapshots, self.has_short_runs);
+        let Self { snapshots, has_short_runs, shard, .. } = self;
         let plan = self.into_plan(output);
         let runs_max =
             if let IterationControl::FixedCount(count) = plan.control { count } else { usize::MAX };
-        let pool = Pool::new(&scenario, snapshots, plan.jobs.min(runs_max.saturating_sub(OWN_STARTS_FIRST)));
+        let pool = Pool::new(
+            &scenario,
+            snapshots,
+            plan.jobs.min(runs_max.saturating_sub(OWN_STARTS_FIRST).max(saved.len().saturating_sub(1))),
+        );
         Ok(with_reports_of_long_runs(&pool, |scenario| {
             let time_max =
                 if let IterationControl::TimeLimit(time) = plan.control { Some(time) } else { None };
@@ -197,6 +203,7 @@ impl Search {
                     Some(Prelude {
                         without_faults,
                         lengths: lengths.clone(),
+                        shard,
                         stopwatch: &scenario.stopwatch,
                     }),
                 )
@@ -223,7 +230,7 @@ impl Search {
         CampaignPlan {
             name: self.name,
             seeds: Vec::new(),
-            master_seed: seed_of_shard(self.master_seed, self.shard),
+            master_seed: seed_of_shard(self.master_seed, self.shard.0 as u64),
             control: self.control,
             branches: true,
             has_baseline: false,
@@ -257,7 +264,10 @@ impl Findings {
         }
         let cause = |(index, run): (usize, &FailedRun)| {
             let failures = run.shrunk.as_ref().map_or(&run.failures, |shrunk| &shrunk.failures);
-            let mut explained = ExplainedRun::new(failures.first(), run.line());
+            let mut explained = ExplainedRun {
+                saved: Some(run.saved().to_string()),
+                ..ExplainedRun::new(failures.first(), run.line())
+            };
             if index < CAUSES_SHOWN_MAX {
                 explain(scenario, run, |parts, explanation| {
                     explained.text =
@@ -302,6 +312,7 @@ impl Findings {
         Self {
             verdict: report.verdict(),
             runs: report.runs,
+            saved_runs: report.saved_runs,
             failed_runs: report.failed_runs(),
             signalled: report.evidence.iter().flat_map(|evidence| evidence.signalled.clone()).collect(),
             fails_without_faults: false,
@@ -344,64 +355,6 @@ pub fn up(
     (verdict, run)
 }
 
-/// Makes the run of a replay line, and writes its files, also if it passes.
-pub fn replay(
-    line: &str,
-    output: &Output,
-    listener: Option<Listener>,
-    define: &(dyn Fn(&mut Test) + Sync),
-) -> Result<ExplainedRun, Box<dyn Error>> {
-    let (replay, inputs) = parse_line(line)?;
-    let scenario = test_scenario(define);
-    let request = request_with_events(&replay);
-    let outcome = with_watch(|| {
-        let mut outcome = scenario.run(&Request { listener, ..request.clone() });
-        if outcome.failure().is_none() {
-            // The line may be that of a divergence.
-            compare_with_repetitions(&scenario, &request, &mut outcome, 1, None);
-        }
-        outcome
-    });
-    let explanation = Explanation::new(&outcome, &outcome.report.failures);
-    let report = &outcome.report;
-    let known = known_text(&outcome);
-    let result = match (outcome.failure(), replay.config) {
-        (Some(_), _) => String::new(),
-        (None, Some(_)) if known.is_empty() => passed_replay_text(&replay, &outcome),
-        (None, _) => "this run passes\n".to_owned(),
-    };
-    let text = [
-        changes_text(&replay, &inputs, &outcome),
-        format!(
-            "seed {}: ended at {} after {} events, hash {:016x}\n",
-            report.seed, report.ended_at, report.events, report.hash
-        ),
-        explanation.text(None),
-        warnings_text(&report.diagnostics.warnings),
-        known,
-        result,
-    ];
-    let mut explained = ExplainedRun {
-        text: text.concat(),
-        is_abandoned: outcome.abandoned().is_some(),
-        ..ExplainedRun::new(outcome.failure(), line.to_owned())
-    };
-    let directory = FailureDirectory::for_single_run(output.directory.clone());
-    explained.write(&text.concat(), &explanation, output, &directory);
-    Ok(explained)
-}
-
-/// Makes the run of a replay line until its inspection. Returns a warning if the test has changed since, or no text.
-pub fn inspect(
-    line: &str,
-    define: &(dyn Fn(&mut Test) -> Inspection + Sync),
-) -> Result<String, Box<dyn Error>> {
-    let (replay, _) = parse_line(line)?;
-    let outcome = with_watch(|| Runner::default().run(&|test| Some(define(test)), &replay.request()));
-    // A part of a run reads other files than the whole.
-    Ok(changes_text(&replay, &Inputs::default(), &outcome))
-}
-
 impl Output {
     fn test(&self) -> TestName {
         TestName::of_command(self.replayer.clone())
@@ -413,6 +366,7 @@ impl ExplainedRun {
         Self {
             failure: failure.map(ToString::to_string),
             is_abandoned: false,
+            saved: None,
             line,
             text: String::new(),
             directory: None,
@@ -434,6 +388,7 @@ impl ExplainedRun {
         };
         let mut files =
             explanation.files(&format!("{report}  reproduce with: {command}\n"), &self.line, &command);
+        files.extend(self.saved.iter().map(|saved| (SAVED_FILE.to_owned(), format!("{saved}\n"))));
         files.extend_from_slice(&output.files);
         match directory.try_write(&files) {
             Ok(path) => self.directory = Some(path),
@@ -487,7 +442,8 @@ fn explain_start(outcome: &Outcome, output: &Output, directory: &FailureDirector
     let explanation = Explanation::new(outcome, &outcome.report.failures);
     let heading = format!("the run without faults, which ended at {}\n", outcome.report.ended_at);
     let text = heading.clone() + &explanation.failures_text();
-    let mut run = ExplainedRun { text, ..ExplainedRun::new(outcome.failure(), line) };
+    let saved = replay::saved_line(&replay, outcome);
+    let mut run = ExplainedRun { saved, text, ..ExplainedRun::new(outcome.failure(), line) };
     run.write(&(heading + &explanation.text(None)), &explanation, output, directory);
     run
 }
@@ -538,18 +494,8 @@ fn known_text(outcome: &Outcome) -> String {
     outcome.report.diagnostics.known.failures().map(headline).collect()
 }
 
-fn changes_text(replay: &Replay, inputs: &Inputs, outcome: &Outcome) -> String {
-    let mut changes = inputs.changes(&outcome.report.diagnostics);
-    changes.extend(outcome.caveat.clone());
-    if !outcome.fits(replay.config) {
-        changes.insert(
-            "the services or their variables have changed since the failure, so this may be another run"
-                .to_owned(),
-        );
-    }
-    changes.iter().flat_map(|change| ["warning: ", change, "\n"]).collect()
-}
-
+/// The file with [`ExplainedRun::saved`] in the directory of a failure.
+pub const SAVED_FILE: &str = "regression.txt";
 const REFUTED: &str = "differed when it was repeated from its start, so the search begins again. A program may depend on \
     something that the seed does not decide. If not, this is a bug of Samestep: please report it";
 /// The cost of a run in a search, with its restarts and its share of repetitions, per cost of the run without faults.

@@ -26,6 +26,7 @@ use crate::campaign::environment::TestName;
 use crate::campaign::fresh_process::FreshProcess;
 use crate::campaign::replay_line::Replay;
 use crate::campaign::replay_line::inputs::Inputs;
+use crate::campaign::replay_line::saved::{Facts, Saved};
 use crate::campaign::search::branches::Reach;
 use crate::campaign::search::tally::Tally;
 use crate::campaign::search::work::WorkSummary;
@@ -100,6 +101,8 @@ pub(crate) struct CampaignPlan {
 #[derive(Debug, Default)]
 pub(crate) struct CampaignReport {
     pub(crate) runs: usize,
+    /// Number of those that repeat saved failures.
+    pub(crate) saved_runs: usize,
     /// All runs, if the plan asks for them.
     pub(crate) seeds: Vec<SeedReport>,
     /// The first run of each cause, and at least a few other failed runs.
@@ -152,6 +155,7 @@ pub(crate) struct SeedReport {
 
 /// A run that failed.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub(crate) struct FailedRun {
     pub(crate) seed: u64,
     pub(crate) failures: Vec<Failure>,
@@ -165,6 +169,9 @@ pub(crate) struct FailedRun {
     hash: u64,
     /// The files of the machine that the whole run has read.
     inputs: Inputs,
+    facts: Option<Facts>,
+    /// Whether its line, or one with another start, came from the user.
+    is_saved: bool,
     /// See [`Outcome::cause`].
     pub(crate) cause: String,
     /// Whether this run represents its cause in the report. That is the first one of the best rank.
@@ -178,6 +185,12 @@ pub(crate) struct FailedRun {
 }
 
 impl FailedRun {
+    /// Its line of a regression file.
+    fn saved(&self) -> Saved {
+        let failures = self.shrunk.as_ref().map_or(&self.failures, |shrunk| &shrunk.failures);
+        Saved::new(self.replay.clone(), self.inputs.clone(), &failures[0].to_string(), self.facts.clone())
+    }
+
     /// Its name in a report.
     fn name(&self) -> String {
         if self.is_without_faults {

@@ -49,6 +49,10 @@ impl<'a> Progress<'a> {
         });
     }
 
+    pub(crate) fn report_saved(&self, subject: &str, runs: usize, count: usize) {
+        self.print_throttled(|seconds| format!("{runs} of {count} {subject} in {seconds} s"));
+    }
+
     /// Reports that `tried` of the `count` crash points of `seed` were tried.
     pub(crate) fn report_crash_points(&self, seed: u64, tried: usize, count: usize) {
         self.print_throttled(|seconds| {

@@ -31,6 +31,8 @@ pub(crate) const TARGET: u32 = 2_011;
 pub(crate) const VARIANT: u32 = 2_012;
 /// Whether the programs get new random numbers at the end of a shared start.
 pub(crate) const NEW_ENTROPY: u32 = 2_013;
+/// The services that a Compose file had when a line was saved, if it has others now.
+pub(crate) const MEMBERS: u32 = 2_014;
 /// The variables of `vary`.
 pub(crate) const SETTINGS: Range<u32> = 2_100..2_200;
 /// The first of the numbers of members.

@@ -73,7 +73,10 @@ impl Course {
             let has_config =
                 next.config == current.config || next.config == current.config.or(Some(branch.config));
             let has_settings = !branch.has_settings || next.settings() == current.settings();
-            next.outline.start == current.outline.start && has_config && has_settings
+            next.outline.start == current.outline.start
+                && has_config
+                && has_settings
+                && next.members() == current.members()
         });
         let mut test = Test::new(setup_choices(&request));
         if let Some(redraw) = branch.redraw {

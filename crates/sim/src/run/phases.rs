@@ -71,6 +71,7 @@ pub(crate) fn run_inspected(
     let config = version.config(hash, date);
     let fixed_date = test.date;
     let chosen_settings = std::mem::take(&mut test.chosen_settings);
+    test.arrange_members(&request.members());
     // Lines of the first version that were shrunk by the second have its decisions.
     let version = if request.tape.is_some() { version.max(Version::V2) } else { version };
     let selector = selector_of(&test, version);
@@ -151,7 +152,7 @@ pub(crate) fn run_inspected(
         ..finish(report, checks, config, &course, watch, summary)
     };
     if course.request.borrow().keeps_tape {
-        outcome.report.tape.extend(chosen_settings);
+        outcome.report.tape.extend(chosen_settings.into_iter().chain(request.members()));
     }
     outcome
 }

@@ -23,6 +23,7 @@ use crate::run::outline::Outline;
 use crate::scenario::faults::chaos::ChaosKind;
 use crate::scenario::faults::plan::Parts;
 use crate::scenario::faults::strategy::Strategy;
+use crate::scenario::supervisor::members::Members;
 use crate::scenario::supervisor::summary::Summary;
 
 /// A system under test with its faults and checks. The same request must always give the same outcome.
@@ -113,6 +114,11 @@ impl Request {
             return Settings::Taped(Tape::new());
         }
         Settings::of(self.tape.as_ref().or(self.setup.as_ref()), self.outline.start.unwrap_or(self.seed))
+    }
+
+    /// See [`Members::entries`].
+    pub(crate) fn members(&self) -> Tape {
+        self.tape.as_ref().or(self.setup.as_ref()).map(Members::entries).unwrap_or_default()
     }
 
     pub(crate) fn has_code_sites(&self) -> bool {

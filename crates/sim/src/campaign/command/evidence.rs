@@ -1,10 +1,11 @@
 //! Repeats the run of a replay line for a user who looks inside it.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::time::Duration;
 
-use super::changes_text;
-use crate::campaign::replay_line::parse_line;
+use super::replay::changes_text;
+use crate::campaign::replay_line::saved::Saved;
 use crate::campaign::run_report::request_with_events;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
@@ -14,6 +15,7 @@ use crate::run::inference::Runner;
 use crate::run::listener::Listener;
 use crate::run::request::{Outcome, Request};
 use crate::scenario::Test;
+use crate::scenario::supervisor::members::Members;
 
 /// The unobserved run of a replay line. Each repetition must equal it.
 #[derive(Debug)]
@@ -21,6 +23,7 @@ pub struct Original {
     /// Has the run without faults, if that is needed. So each repetition is a single run.
     runner: Runner,
     request: Request,
+    members: Members,
     /// The time of each kept event, with the number of events up to its instant's end.
     instants: Vec<(Duration, u64)>,
     /// Its result.
@@ -47,8 +50,10 @@ pub struct RunEnd {
 impl Original {
     /// Makes the run.
     pub fn run(line: &str, define: &(dyn Fn(&mut Test) + Sync)) -> Result<Self, Box<dyn Error>> {
-        let (replay, inputs) = parse_line(line)?;
-        let (runner, request) = (Runner::default(), request_with_events(&replay));
+        let mut saved = Saved::parse(line)?;
+        let members = Members::defined_by(define);
+        saved.adapt(|| members.clone());
+        let (runner, request) = (Runner::default(), request_with_events(&saved.replay));
         let outcome = with_watch(|| run(&runner, &request, define));
         let (report, log) = (&outcome.report, &outcome.report.faults);
         let crashes = log.incidents_until_failure().iter().filter_map(|incident| {
@@ -63,8 +68,9 @@ impl Original {
             instants: instants.map(|event| (event.time.since_start(), event.number + 1)).collect(),
             end: RunEnd::of(&outcome),
             crashes: crashes.collect(),
-            warnings: changes_text(&replay, &inputs, &outcome),
+            warnings: changes_text(&saved, &outcome),
             runner,
+            members,
             request,
         })
     }
@@ -99,7 +105,7 @@ impl Original {
                     .into(),
             );
         }
-        Ok(exported_disks(&outcome))
+        Ok(disks_in_order(&outcome, &self.members.services))
     }
 }
 
@@ -113,6 +119,27 @@ impl RunEnd {
             is_abandoned: outcome.abandoned().is_some(),
         }
     }
+}
+
+/// The nodes of a saved line can have another order than the `members` of its test.
+fn disks_in_order(outcome: &Outcome, members: &[String]) -> Vec<ExportedDisk> {
+    let count = outcome.summary.as_ref().map_or(members.len(), |summary| summary.members.services.len());
+    let position = |node: usize| {
+        if node < count {
+            members.iter().position(|name| *name == outcome.nodes[node])
+        } else {
+            Some(node - count + members.len())
+        }
+    };
+    let mut disks: BTreeMap<_, _> = exported_disks(outcome)
+        .into_iter()
+        .enumerate()
+        .filter_map(|(node, disk)| Some((position(node)?, disk)))
+        .collect();
+    for loss in disks.values_mut().flat_map(|disk| &mut disk.losses) {
+        loss.node = position(loss.node).unwrap_or(usize::MAX);
+    }
+    disks.into_values().collect()
 }
 
 fn run(runner: &Runner, request: &Request, define: &(dyn Fn(&mut Test) + Sync)) -> Outcome {

@@ -16,7 +16,7 @@ type Hash = [u8; 3];
 
 impl Inputs {
     pub(crate) fn of_run(run: &Diagnostics) -> Self {
-        Self(entries(run).map(|(_, entry)| entry).collect())
+        Self(entries(run).flat_map(|(_, entry)| [entry, MACHINE]).collect())
     }
 
     /// Parses the text after the [`SEPARATOR`].
@@ -34,6 +34,7 @@ impl Inputs {
             .map(|(name, _)| {
                 format!("{} has changed since this line was recorded, so the run may differ", escaped(name))
             })
+            .chain((!self.0.is_empty() && !self.0.contains(&MACHINE)).then(|| OLDER_MACHINE.to_owned()))
             .collect()
     }
 }
@@ -60,5 +61,9 @@ fn hash(bytes: &[u8]) -> Hash {
     [a, b, c].map(|byte| DIGITS[usize::from(byte) % DIGITS.len()])
 }
 
+/// The entry for the simulated machine of executables. A correction that can change their runs must change it.
+const MACHINE: [Hash; 2] = [*b"cpu", *b"_v3"];
+const OLDER_MACHINE: &str =
+    "this line was saved before a correction of the simulated CPU and Linux, so the run may differ";
 pub(crate) const SEPARATOR: char = '~';
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";

@@ -3,6 +3,7 @@
 
 pub(super) mod inputs;
 pub(super) mod regressions;
+pub(super) mod saved;
 
 use std::fmt;
 use std::str::FromStr;
@@ -197,7 +198,7 @@ fn parse_choice(text: &str) -> Option<(ChoiceKey, u64)> {
     Some((ChoiceKey { family, place, number }, value.parse().ok()?))
 }
 
-pub(super) const TEXT_BYTES_MAX: usize = 256 << 20;
+pub(super) const TEXT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 #[cfg(test)]
 mod tests {

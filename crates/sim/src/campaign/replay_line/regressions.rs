@@ -1,15 +1,14 @@
 //! A file with runs that failed before. They are run before all others.
 //!
-//! Each line has one run in the format of [`Replay`], followed by `#` and the failure. Users should commit the file.
+//! Each line has one run in the format of [`Saved`]. Users should commit the file.
 
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
-use crate::campaign::replay_line::inputs::Inputs;
-use crate::campaign::replay_line::{Replay, ReplayParseError, parse_line};
-use crate::failure::escaped;
+use crate::campaign::replay_line::saved::{Saved, without_comment};
+use crate::campaign::replay_line::{Replay, ReplayParseError};
 use crate::report::{Lock, lock};
 
 /// A regression file could not be used.
@@ -30,36 +29,31 @@ pub(crate) enum RegressionsError {
 }
 
 /// Reads the runs in the file. Returns an empty list if the file does not exist.
-pub(in crate::campaign) fn read_lines(path: &Path) -> Result<Vec<(Replay, Inputs)>, RegressionsError> {
+pub(in crate::campaign) fn read_lines(path: &Path) -> Result<Vec<Saved>, RegressionsError> {
     let text = read_text(path)?.unwrap_or_default();
     let runs = (1..).zip(text.lines()).filter_map(|(line, text)| {
         let replay = without_comment(text);
-        let parsed = || parse_line(replay).map_err(|source| RegressionsError::Line { line, source });
+        let parsed = || Saved::parse(text).map_err(|source| RegressionsError::Line { line, source });
         (!replay.is_empty()).then(parsed)
     });
     runs.collect()
 }
 
 fn read(path: &Path) -> Result<Vec<Replay>, RegressionsError> {
-    Ok(read_lines(path)?.into_iter().map(|(replay, _)| replay).collect())
+    Ok(read_lines(path)?.into_iter().map(|saved| saved.replay).collect())
 }
 
 /// Adds a run if the file does not contain it. Returns whether it was added.
-pub(in crate::campaign) fn add(
-    path: &Path,
-    replay: &Replay,
-    inputs: &Inputs,
-    what_failed: &str,
-) -> Result<bool, RegressionsError> {
+pub(in crate::campaign) fn add(path: &Path, saved: &Saved) -> Result<bool, RegressionsError> {
     let _alone = exclude_others(path)?;
-    if read(path)?.contains(replay) {
+    if read(path)?.contains(&saved.replay) {
         return Ok(false);
     }
     let mut text = read_text(path)?.unwrap_or_else(|| HEAD.to_owned());
     if !text.ends_with('\n') {
         text.push('\n');
     }
-    text.push_str(&line_of(replay, inputs, what_failed, &text));
+    text.push_str(&line_of(saved, &text));
     write(path, &text)?;
     Ok(true)
 }
@@ -68,18 +62,16 @@ pub(in crate::campaign) fn add(
 pub(in crate::campaign) fn replace(
     path: &Path,
     before: &Replay,
-    replay: &Replay,
-    inputs: &Inputs,
-    what_failed: &str,
+    saved: &Saved,
 ) -> Result<(), RegressionsError> {
     let _alone = exclude_others(path)?;
-    let is_known = read(path)?.contains(replay);
+    let is_known = *before != saved.replay && read(path)?.contains(&saved.replay);
     let text = read_text(path)?.ok_or_else(|| io::Error::from(ErrorKind::NotFound))?;
     let mut replaced = String::with_capacity(text.len());
     for line in text.split_inclusive('\n') {
         if without_comment(line).parse().is_ok_and(|run: Replay| run == *before) {
             if !is_known {
-                replaced.push_str(&line_of(replay, inputs, what_failed, &text));
+                replaced.push_str(&line_of(saved, &text));
             }
         } else {
             replaced.push_str(line);
@@ -123,18 +115,9 @@ fn read_text(path: &Path) -> io::Result<Option<String>> {
     Ok(Some(lines.join("\r\n")))
 }
 
-/// The replay line in `line`, without the invisible characters that copied text can have.
-fn without_comment(line: &str) -> &str {
-    let is_blank =
-        |c: char| c.is_whitespace() || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}');
-    line.split('#').next().unwrap_or_default().trim_matches(is_blank)
-}
-
 /// A new line for the file with `text`.
-fn line_of(replay: &Replay, inputs: &Inputs, what_failed: &str, text: &str) -> String {
-    let comment = what_failed.lines().next().unwrap_or_default();
-    let comment = escaped(comment).replace(['\u{2028}', '\u{2029}'], " ");
-    format!("{replay}{inputs} # {comment}{}", if text.contains("\r\n") { "\r\n" } else { "\n" })
+fn line_of(saved: &Saved, text: &str) -> String {
+    format!("{saved}{}", if text.contains("\r\n") { "\r\n" } else { "\n" })
 }
 
 /// Replaces the file atomically. If this fails, such as on a full disk, leaves no other file.
@@ -156,8 +139,13 @@ const HEAD: &str = "# Runs that failed once, and are run before all others. Comm
 
 #[cfg(test)]
 mod tests {
-    use super::{Inputs, RegressionsError, add, read, replace, write};
+    use super::{RegressionsError, Saved, add, read, replace, write};
     use crate::campaign::replay_line::Replay;
+    use crate::campaign::replay_line::inputs::Inputs;
+
+    fn saved(replay: &Replay, message: &str) -> Saved {
+        Saved::new(replay.clone(), Inputs::default(), message, None)
+    }
 
     #[test]
     fn runs_are_added_once_and_read_back() {
@@ -166,7 +154,7 @@ mod tests {
         assert_eq!(read(&path).unwrap(), []);
         let runs: [Replay; 2] = ["7@00000000000000ab:node.1.0=2".parse().unwrap(), Replay::of_seed(8)];
         for run in runs.iter().chain(&runs) {
-            add(&path, run, &Inputs::default(), "acked stays: key 7 # is gone\nand more").unwrap();
+            add(&path, &saved(run, "acked stays: key 7 # is gone\nand more")).unwrap();
         }
         assert_eq!(read(&path).unwrap(), runs);
         let text = std::fs::read_to_string(&path).unwrap();
@@ -198,7 +186,7 @@ mod tests {
         let path = directory.path().join("edited.txt");
         for form in forms {
             std::fs::write(&path, &form).unwrap();
-            add(&path, &Replay::of_seed(9), &Inputs::default(), "a\rb\u{2028}c").unwrap();
+            add(&path, &saved(&Replay::of_seed(9), "a\rb\u{2028}c")).unwrap();
             assert_eq!(read(&path).unwrap(), [7, 8, 9].map(Replay::of_seed), "{form:?}");
         }
     }
@@ -212,10 +200,7 @@ mod tests {
                 let path = &path;
                 scope.spawn(move || {
                     for seed in 0..20 {
-                        assert!(
-                            add(path, &Replay::of_seed(100 * test + seed), &Inputs::default(), "lost")
-                                .unwrap()
-                        );
+                        assert!(add(path, &saved(&Replay::of_seed(100 * test + seed), "lost")).unwrap());
                     }
                 });
             }
@@ -239,13 +224,13 @@ mod tests {
         let path = dir.path().join("echo.txt");
         std::fs::write(&path, "3 # mine\n# a remark").unwrap();
         let (first, least) = (Replay::of_seed(8), "9:node.1.0=2".parse().unwrap());
-        assert!(add(&path, &first, &Inputs::default(), "5 are lost").unwrap());
-        replace(&path, &first, &least, &Inputs::default(), "1 is lost").unwrap();
+        assert!(add(&path, &saved(&first, "5 are lost")).unwrap());
+        replace(&path, &first, &saved(&least, "1 is lost")).unwrap();
         let text = std::fs::read_to_string(&path).unwrap();
         assert_eq!(text, format!("3 # mine\n# a remark\n{least} # 1 is lost\n"));
         // If the file already has the shrunk run, the other run is removed.
-        assert!(add(&path, &first, &Inputs::default(), "5 are lost").unwrap());
-        replace(&path, &first, &least, &Inputs::default(), "1 is lost").unwrap();
+        assert!(add(&path, &saved(&first, "5 are lost")).unwrap());
+        replace(&path, &first, &saved(&least, "1 is lost")).unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), text);
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
     }

@@ -10,6 +10,7 @@ use crate::campaign::FailedRun;
 use crate::campaign::environment::{Environment, TestName};
 use crate::campaign::fresh_process::FreshProcess;
 use crate::campaign::replay_line::Replay;
+use crate::campaign::replay_line::saved::OTHER_STARTS;
 use crate::campaign::run_twice::compare_with_repetitions;
 use crate::failure::Failure;
 use crate::kernel::trace::Keep;
@@ -103,7 +104,9 @@ fn heading(run: &FailedRun) -> String {
         0 => "",
         _ => ": each fault is needed",
     };
-    format!("{}, {change}{end}\n", run.name())
+    let rate = run.facts.as_ref().and_then(|facts| facts.failed_starts);
+    let rate = rate.map(|count| format!("  the same faults fail {count} of {OTHER_STARTS} other starts\n"));
+    format!("{}, {change}{end}\n{}", run.name(), rate.unwrap_or_default())
 }
 
 /// Whether a search repeats the run to find source lines. A long run of executables costs seconds, and its threads

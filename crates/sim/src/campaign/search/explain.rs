@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::campaign::progress::{Progress, print_now};
-use crate::campaign::replay_line::TEXT_BYTES_MAX;
 use crate::campaign::replay_line::regressions::{self, RegressionsError};
+use crate::campaign::replay_line::{Replay, TEXT_BYTES_MAX};
 use crate::campaign::search::Campaign;
 use crate::campaign::shrink::{Limits, Shrunk, shrink_best};
 use crate::campaign::{CAUSES_SHOWN_MAX, FailedRun};
@@ -112,25 +112,33 @@ impl Campaign<'_> {
         if run.is_abandoned {
             return;
         }
-        let (first, what_failed) = (run.replay.clone(), run.failures[0].to_string());
         let file = self.plan.regressions.as_deref().filter(|_| !is_saved);
         let added = file.filter(|path| {
-            let added = regressions::add(path, &first, &run.inputs, &what_failed);
-            added.inspect_err(|error| self.note_of_file(path, error)).unwrap_or(false)
+            regressions::add(path, &run.saved())
+                .inspect_err(|error| self.note_of_file(path, error))
+                .unwrap_or(false)
         });
-        run.shrunk = self.shrink(run).filter(|shrunk| shrunk.tape.len() <= CHOICES_MAX);
-        let Some(shrunk) = &run.shrunk else { return };
-        run.replay.seed = shrunk.seed;
-        run.replay.tape = run.replay.outline().join(Some(shrunk.tape.clone()));
-        run.rank = shrunk.rank;
-        run.hash = shrunk.hash;
-        if let (Some(path), Some(failure)) = (added, shrunk.failures.first())
-            && run.replay != first
-            && let Err(error) =
-                regressions::replace(path, &first, &run.replay, &run.inputs, &failure.to_string())
-        {
-            self.note_of_file(path, &error);
+        let was_running = self.stopwatch.set_running(!self.is_command);
+        run.shrunk = self.shrink(run).filter(|shrunk| fits_line(shrunk));
+        if let Some(shrunk) = &run.shrunk {
+            run.replay.seed = shrunk.seed;
+            run.replay.tape = run.replay.outline().join(Some(shrunk.tape.clone()));
+            run.rank = shrunk.rank;
+            run.hash = shrunk.hash;
+            if let Some(facts) = &mut run.facts {
+                facts.hash = format!("{:016x}", shrunk.hash);
+                facts.faults = shrunk.fault_count;
+                facts.failed_starts = (shrunk.is_compose && !run.is_without_faults)
+                    .then(|| self.count_failed_starts(&run.replay, &run.cause))
+                    .flatten();
+            }
+            if let Some(path) = added
+                && let Err(error) = regressions::replace(path, &run.found, &run.saved())
+            {
+                self.note_of_file(path, &error);
+            }
         }
+        self.stopwatch.set_running(was_running);
     }
 
     fn shrink(&mut self, run: &FailedRun) -> Option<Shrunk> {
@@ -165,7 +173,11 @@ impl Campaign<'_> {
     }
 }
 
-/// The line of a longer tape could exceed the limit of its parser.
-const CHOICES_MAX: usize = TEXT_BYTES_MAX / 64;
+/// Whether the parser accepts the line of this run, with about 500,000 decisions at most.
+fn fits_line(shrunk: &Shrunk) -> bool {
+    Replay { tape: Some(shrunk.tape.clone()), ..Replay::of_seed(0) }.to_string().len()
+        < TEXT_BYTES_MAX / 16 * 15
+}
+
 /// Number of failed runs after which a report that does not list all runs keeps only new causes.
 const FAILED_RUNS_KEPT: usize = 100;

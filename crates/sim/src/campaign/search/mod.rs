@@ -5,6 +5,7 @@ mod code_sites;
 mod combinations;
 mod explain;
 pub(super) mod outlines;
+mod saved;
 mod schedule;
 mod steps;
 mod table;
@@ -20,8 +21,9 @@ use crate::assertions::all_sometimes_reached;
 use crate::campaign::fresh_process::FreshProcess;
 use crate::campaign::parallel::run_in_order;
 use crate::campaign::progress::Progress;
+use crate::campaign::replay_line::Replay;
 use crate::campaign::replay_line::inputs::Inputs;
-use crate::campaign::replay_line::{Replay, regressions};
+use crate::campaign::replay_line::saved::Facts;
 use crate::campaign::run_twice::{compare_with_repetitions, run_twice};
 use crate::campaign::search::explain::Causes;
 use crate::campaign::search::outlines::{Lengths, Starts};
@@ -37,7 +39,6 @@ use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
 use crate::random::stream::Stream;
 use crate::run::request::{Outcome, Request, Scenario, Source};
-use crate::scenario::cluster::with_causes;
 use crate::scenario::faults::strategies::crash_point::{CrashPoint, KINDS};
 use crate::scenario::supervisor::evidence::Evidence;
 
@@ -54,6 +55,8 @@ pub(crate) fn run(plan: &CampaignPlan, scenario: &dyn Scenario) -> CampaignRepor
 pub(crate) struct Prelude<'a> {
     pub(crate) without_faults: Outcome,
     pub(crate) lengths: Lengths,
+    /// The number of this shard, from 1, and the number of all. They divide the saved failures.
+    pub(crate) shard: (usize, usize),
     /// The search lets it run only while it makes new runs.
     pub(crate) stopwatch: &'a Stopwatch,
 }
@@ -85,6 +88,7 @@ pub(crate) fn run_after(
         reached: 0,
         stopwatch: prelude.as_ref().map_or(&whole_time, |prelude| prelude.stopwatch),
         is_command: prelude.is_some(),
+        shard: prelude.as_ref().map_or((1, 1), |prelude| prelude.shard),
         cpu_time: Duration::ZERO,
         causes: Causes::default(),
         schedule: prelude.as_ref().map_or_else(
@@ -110,6 +114,7 @@ struct Campaign<'a> {
     stopwatch: &'a Stopwatch,
     /// Whether the command `samestep` makes the search. It then collects the abandoned runs. They fail a Rust test.
     is_command: bool,
+    shard: (usize, usize),
     /// The CPU time of the runs so far, without shrinking.
     cpu_time: Duration,
     causes: Causes,
@@ -119,10 +124,10 @@ struct Campaign<'a> {
 impl Campaign<'_> {
     fn run_all(&mut self, start: Option<Outcome>) -> ControlFlow<()> {
         if let Some(replay) = &self.plan.only {
-            let (outcome, cost) = timed(self.scenario, replay, true, self.plan.process.as_ref());
+            let (outcome, cost) = timed(self.scenario, &replay.request(), true, self.plan.process.as_ref());
             return self.take(outcome, cost, replay, true);
         }
-        self.replay_regressions()?;
+        self.replay_regressions(start.as_ref())?;
         if let Some(outcome) = start {
             self.take_without_faults(outcome)?;
         }
@@ -149,30 +154,6 @@ impl Campaign<'_> {
         self.take(outcome, Cost::default(), &Replay::without_faults(), false)
     }
 
-    fn replay_regressions(&mut self) -> ControlFlow<()> {
-        let Some(path) = &self.plan.regressions else { return ControlFlow::Continue(()) };
-        // Without its saved runs, a test would pass although a known bug is back.
-        let replays = regressions::read_lines(path)
-            .unwrap_or_else(|error| panic!("{}: {}", path.display(), with_causes(&error)));
-        for (replay, inputs) in replays {
-            let (outcome, cost) = timed(self.scenario, &replay, true, None);
-            if !outcome.fits(replay.config) {
-                self.report.notes.push(format!(
-                    "{}: the run of seed {} was saved with another test configuration, so it may no longer test its bug",
-                    path.display(),
-                    replay.seed
-                ));
-            }
-            for change in
-                inputs.changes(&outcome.report.diagnostics).into_iter().chain(outcome.caveat.clone())
-            {
-                self.report.notes.push(format!("{}, seed {}: {change}", path.display(), replay.seed));
-            }
-            self.take(outcome, cost, &replay, true)?;
-        }
-        ControlFlow::Continue(())
-    }
-
     /// Makes the runs in generations. Each depends only on the earlier ones, and so not on the number of threads.
     fn run_seeds(&mut self) -> ControlFlow<()> {
         let (plan, scenario) = (self.plan, self.scenario);
@@ -190,7 +171,12 @@ impl Campaign<'_> {
                 let number = (first + index) as u64;
                 let is_checked = is_checked(number, count, plan.check_every, has_outlines);
                 let _shared = plan.process.as_ref().filter(|_| number != 0).map(FreshProcess::exclude);
-                timed(scenario, &generation[index], is_checked, plan.process.as_ref().filter(|_| number == 0))
+                timed(
+                    scenario,
+                    &generation[index].request(),
+                    is_checked,
+                    plan.process.as_ref().filter(|_| number == 0),
+                )
             };
             run_in_order(generation.len(), plan.jobs, run, |index, (outcome, cost)| {
                 made += 1;
@@ -291,7 +277,7 @@ impl Campaign<'_> {
                 Replay { seed, config: None, tape: Some(point.tape()) }
             };
             let before = *self.report.crash_points.get_or_insert(0);
-            let run = |index: usize| timed(scenario, &replay(index), false, None);
+            let run = |index: usize| timed(scenario, &replay(index).request(), false, None);
             run_in_order(points.saturating_mul(KINDS.len()), plan.jobs, run, |index, (outcome, cost)| {
                 self.report.crash_points = Some(before + index / KINDS.len() + 1);
                 flow = self.take(outcome, cost, &replay(index), false);
@@ -319,6 +305,7 @@ impl Campaign<'_> {
         }
         let (simulated, cause) = (outcome.simulated_time(), outcome.cause());
         let inputs = Inputs::of_run(&outcome.report.diagnostics);
+        let facts = cause.as_ref().and_then(|_| Facts::of(&outcome));
         self.cpu_time += cost.cpu;
         if !is_saved || self.plan.only.is_some() {
             self.report.work.add(&outcome);
@@ -330,6 +317,7 @@ impl Campaign<'_> {
         }
         self.take_warnings(report.diagnostics.warnings, replay);
         self.report.runs += 1;
+        self.report.saved_runs += usize::from(is_saved);
         self.report.notes.extend(notes);
         self.report.checks.absorb(&checks);
         for family in families_on {
@@ -366,6 +354,8 @@ impl Campaign<'_> {
             replay,
             hash: report.hash,
             inputs,
+            facts,
+            is_saved,
             cause,
             is_first: false,
             is_abandoned,
@@ -423,11 +413,11 @@ struct Cost {
 /// Makes a run, and repeats it if `is_checked`. Returns its outcome without events.
 fn timed(
     scenario: &dyn Scenario,
-    replay: &Replay,
+    request: &Request,
     is_checked: bool,
     process: Option<&FreshProcess>,
 ) -> (Outcome, Cost) {
-    let (timer, request) = (WallTimer::start(), replay.request());
+    let timer = WallTimer::start();
     let cpu_nanos = AtomicU64::new(0);
     let metered = |request: &Request| {
         let outcome = scenario.run(request);
@@ -435,7 +425,7 @@ fn timed(
         cpu_nanos.fetch_add(u64::try_from(nanos).unwrap_or(0), Ordering::Relaxed);
         outcome
     };
-    let mut outcome = if is_checked { run_twice(&metered, &request, 1, process) } else { metered(&request) };
+    let mut outcome = if is_checked { run_twice(&metered, request, 1, process) } else { metered(request) };
     // Many outcomes can wait to be merged, which needs no events.
     outcome.report.trace = Vec::new();
     (outcome, Cost { wall: timer.elapsed(), cpu: Duration::from_nanos(cpu_nanos.into_inner()) })

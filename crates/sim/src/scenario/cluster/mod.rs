@@ -585,6 +585,9 @@ pub(crate) fn with_causes(error: &dyn Error) -> String {
     text
 }
 
+/// The tag of a server that has no outage.
+pub(crate) const SPARED: &str = "(spared)";
+
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;

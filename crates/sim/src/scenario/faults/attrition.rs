@@ -111,7 +111,9 @@ impl Default for Attrition {
 impl Attrition {
     pub(super) fn applies_to(&self, peer: &Peer) -> bool {
         let has_tag = |(key, value): &(String, String)| peer.tag(key) == Some(value);
-        peer.role == Role::Server && self.tag.as_ref().is_none_or(has_tag)
+        peer.role == Role::Server
+            && peer.tag(crate::scenario::cluster::SPARED).is_none()
+            && self.tag.as_ref().is_none_or(has_tag)
     }
 
     pub(super) fn families(&self) -> impl Iterator<Item = FaultFamily> {

@@ -2,6 +2,7 @@
 //! them, and this module connects both to the world.
 
 pub(crate) mod evidence;
+pub(crate) mod members;
 pub(crate) mod operations;
 pub(crate) mod process;
 pub(crate) mod rules;
@@ -59,6 +60,8 @@ pub struct Supervision {
     pub changes: Vec<String>,
     /// Each value of each varied variable in words, with whether this run has it.
     pub values: Vec<(String, bool)>,
+    /// The id of each image, by its name.
+    pub images: BTreeMap<String, String>,
 }
 
 /// The time for which each undeclared service was up in the run without faults, unless it exited with 0.
@@ -75,6 +78,7 @@ struct Inner {
     /// The node of each service.
     nodes: Vec<NodeId>,
     narrator: Option<NodeId>,
+    members: members::Members,
     /// `None` until the run without faults was made.
     reference: Option<Uptimes>,
     /// Whether the run has ended early, because it needs `reference`.
@@ -117,6 +121,7 @@ impl Supervisor {
             rules,
             nodes: Vec::new(),
             narrator: None,
+            members: members::Members::default(),
             reference: None,
             needs_reference: false,
             faults: None,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::evidence::{CommandSeen, Evidence};
+use super::members::{Members, REMOVED};
 use super::process::{Process, Role, State};
 use super::rules::Stage;
 use super::violation::{LAST_OUTPUT, Status, quoted};
@@ -30,6 +31,8 @@ pub(crate) struct Summary {
     pub(crate) needs_reference: bool,
     /// For each value of each varied variable, whether this run has it.
     pub(crate) combination: Vec<bool>,
+    pub(crate) members: Members,
+    pub(crate) images: BTreeMap<String, String>,
 }
 
 impl Supervisor {
@@ -43,6 +46,7 @@ impl Supervisor {
         inner.nodes = inner.settings.services.iter().map(|policy| node_of(&policy.name)).collect();
         inner.narrator = Some(node_of(&inner.settings.narrator));
         inner.reference = reference;
+        inner.members = Members::of(members);
         core.diagnostics.known = Known::new(&inner.settings.known);
         for text in &inner.settings.changes {
             core.kernel.incident(None, || Happened::Operated(text.clone()));
@@ -56,7 +60,9 @@ impl Supervisor {
     /// Whether the Compose file has added this member.
     pub(crate) fn knows(&self, name: &str) -> bool {
         let settings = &self.0.borrow().settings;
-        settings.narrator == name || settings.services.iter().any(|policy| policy.name == name)
+        settings.narrator == name
+            || name.starts_with(REMOVED)
+            || settings.services.iter().any(|policy| policy.name == name)
     }
 
     /// `has_other_checks` says whether the test has a checker, or clients and checks in Rust.
@@ -92,6 +98,8 @@ impl Supervisor {
             uptimes,
             clients_end: inner.clients_end(),
             needs_reference: inner.needs_reference,
+            members: inner.members.clone(),
+            images: inner.settings.images.clone(),
             combination: inner.settings.values.iter().map(|(_, is_used)| *is_used).collect(),
         }
     }

@@ -1,0 +1,232 @@
+//! A saved failure: `LINE # MESSAGE # FACTS`. The facts are JSON, and only runs of executables have them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::LazyLock;
+
+use serde::{Deserialize, Serialize};
+
+use super::inputs::Inputs;
+use super::{Replay, ReplayParseError, parse_line};
+use crate::failure::escaped;
+use crate::random::choice::{Tape, branch_key, is_branched};
+use crate::run::outline::Outline;
+use crate::run::request::Outcome;
+use crate::scenario::supervisor::members::Members;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Saved {
+    pub(crate) replay: Replay,
+    pub(crate) inputs: Inputs,
+    /// The first line of its failure, with escapes.
+    pub(crate) message: String,
+    pub(crate) facts: Option<Facts>,
+}
+
+/// The facts by which a repetition knows whether it is the same run, and why not.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Facts {
+    /// In hexadecimal digits.
+    pub(crate) hash: String,
+    pub(crate) faults: usize,
+    /// Number of the [other starts](other_starts) that failed in the same way, if they were tried.
+    pub(crate) failed_starts: Option<usize>,
+    #[serde(flatten)]
+    members: Members,
+    samestep: String,
+    cpu: String,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    images: BTreeMap<String, String>,
+    /// The ways in which the host can reach the run.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    escapes: BTreeSet<String>,
+}
+
+impl Facts {
+    pub(crate) fn of(outcome: &Outcome) -> Option<Self> {
+        let (report, summary) = (&outcome.report, outcome.summary.as_ref());
+        (summary.is_some() || !report.diagnostics.inputs.is_empty()).then(|| Self {
+            hash: format!("{:016x}", report.hash),
+            faults: report.fault_count,
+            failed_starts: None,
+            members: summary.map(|it| it.members.clone()).unwrap_or_default(),
+            samestep: env!("CARGO_PKG_VERSION").to_owned(),
+            cpu: CPU.clone(),
+            images: summary.map(|it| it.images.clone()).unwrap_or_default(),
+            escapes: report.diagnostics.uncontrolled.clone(),
+        })
+    }
+
+    /// The facts of the machine that are different `now`.
+    fn differences(&self, now: &Self) -> Vec<String> {
+        let images = self
+            .images
+            .iter()
+            .filter_map(|(name, id)| Some((format!("the image {name}"), id, now.images.get(name)?)));
+        let all = [
+            ("Samestep".to_owned(), &self.samestep, &now.samestep),
+            ("the CPU".to_owned(), &self.cpu, &now.cpu),
+        ];
+        let changed = all.into_iter().chain(images).filter(|(_, then, now)| then != now);
+        let escapes = self.escapes.iter().filter(|_| self.cpu != now.cpu).map(|it| format!("note {it}"));
+        changed.map(|(name, then, now)| format!("{name} was {then}, and is {now}")).chain(escapes).collect()
+    }
+}
+
+impl Saved {
+    pub(crate) fn new(replay: Replay, inputs: Inputs, failure: &str, facts: Option<Facts>) -> Self {
+        let message = escaped(failure.lines().next().unwrap_or_default()).trim().to_owned();
+        Self { replay, inputs, message, facts }
+    }
+
+    /// Only the replay line must be valid, because users edit the rest.
+    pub(crate) fn parse(text: &str) -> Result<Self, ReplayParseError> {
+        let (replay, inputs) = parse_line(without_comment(text))?;
+        let comment = text.split_once('#').map_or("", |(_, comment)| comment);
+        let facts = comment
+            .rfind(" # {\"")
+            .and_then(|at| Some((at, serde_json::from_str::<Facts>(&comment[at + 3..]).ok()?)));
+        let (end, facts) = facts.filter(|(_, facts)| !facts.hash.is_empty()).unzip();
+        Ok(Self::new(replay, inputs, &comment[..end.unwrap_or(comment.len())], facts))
+    }
+
+    /// Makes the line hit the same services in a test that now has these members.
+    pub(crate) fn adapt(&mut self, current: impl FnOnce() -> Members) {
+        let Some(saved) = self.facts.as_ref().map(|it| &it.members).filter(|it| !it.services.is_empty())
+        else {
+            return;
+        };
+        if self.replay.tape != Replay::without_faults().tape
+            && self.replay.request().members().is_empty()
+            && *saved != current()
+        {
+            self.replay.tape.get_or_insert_with(|| Tape::from([(branch_key(0), 0)])).extend(saved.tape());
+        }
+    }
+
+    /// Sentences about the ways in which `outcome`, a repetition of the whole run, differs from the saved one.
+    pub(crate) fn changes(&self, outcome: &Outcome) -> BTreeSet<String> {
+        let mut changes = self.inputs.changes(&outcome.report.diagnostics);
+        changes.extend(outcome.caveat.clone());
+        let Some((then, now)) = self.facts.as_ref().zip(Facts::of(outcome)) else { return changes };
+        let differences = then.differences(&now).join("; ");
+        // A fix changes the hash too.
+        if then.hash != now.hash
+            && outcome.abandoned().is_none()
+            && (outcome.failure().is_some() || !differences.is_empty())
+        {
+            let reason = if differences.is_empty() {
+                "Samestep, the CPU and the images are the same, so a file or a variable has changed"
+            } else {
+                &differences
+            };
+            changes.insert(escaped(&format!(
+                "this is another run than the saved one, with the hash {} instead of {}: {reason}",
+                now.hash, then.hash
+            )));
+        }
+        changes
+    }
+
+    /// Whether a run has this failure, which is known.
+    pub(crate) fn is_known_in(&self, outcome: &Outcome) -> bool {
+        let mut known = outcome.report.diagnostics.known.failures().map(ToString::to_string);
+        !self.message.is_empty() && known.any(|it| escaped(&it).starts_with(&self.message))
+    }
+
+    /// Says how much it shows that this line and its other starts pass.
+    pub(crate) fn pass_text(&self, passes: Passes) -> String {
+        let failed_starts = self.facts.as_ref().and_then(|it| it.failed_starts);
+        let Passes { count, known, faults_max } = passes;
+        let mut text = match failed_starts {
+            Some(failed) if count == OTHER_STARTS => {
+                format!("it failed {failed} of {OTHER_STARTS} starts, and now none")
+            }
+            _ => format!("it now fails none of {count} other starts"),
+        };
+        if known > 0 {
+            text = format!("{text}, apart from known causes in {known}");
+        }
+        let doubt = match failed_starts {
+            _ if self.facts.as_ref().is_some_and(|it| faults_max < it.faults) => {
+                "its faults no longer all act"
+            }
+            _ if count < OTHER_STARTS => "some runs were not completed",
+            None => "it was saved without its rate",
+            Some(failed) if failed < OTHER_STARTS / 2 => "that rate was low",
+            Some(_) => return text,
+        };
+        format!("{text}. That shows little, because {doubt}: search again")
+    }
+}
+
+/// The other starts of one line that have passed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Passes {
+    count: usize,
+    /// Number of those with a known failure.
+    known: usize,
+    faults_max: usize,
+}
+
+impl Passes {
+    pub(crate) fn add(&mut self, outcome: &Outcome) {
+        self.count += 1;
+        self.known += outcome.report.diagnostics.known.failures().take(1).count();
+        self.faults_max = self.faults_max.max(outcome.report.fault_count);
+    }
+}
+
+/// The runs of a Compose file with the same faults, after other starts of the system. All lines have the same starts, so
+/// they can share snapshots.
+pub(crate) fn other_starts(replay: &Replay) -> Vec<Replay> {
+    let (outline, tape) = Outline::split(replay.tape.clone());
+    let starts = (1..).filter(|start| outline.start != Some(*start)).take(OTHER_STARTS);
+    let with_start =
+        |start| Replay { tape: Outline { start: Some(start), ..outline }.join(tape.clone()), ..*replay };
+    if replay.tape == Replay::without_faults().tape { Vec::new() } else { starts.map(with_start).collect() }
+}
+
+/// A sentence, if a run that has kept its tape has not used all decisions of its line.
+pub(crate) fn other_path(replay: &Replay, outcome: &Outcome) -> Option<String> {
+    let tape = replay.request().tape.filter(|tape| !is_branched(tape))?;
+    let unused = tape.keys().filter(|key| !outcome.report.tape.contains_key(key)).count();
+    (unused > 0).then(|| {
+        format!("the run did not reach {unused} of the line's decisions, so it has taken another path")
+    })
+}
+
+impl fmt::Display for Saved {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let facts = self.facts.iter().flat_map(serde_json::to_string);
+        let comment = [self.message.clone()].into_iter().chain(facts).collect::<Vec<_>>().join(" # ");
+        write!(
+            f,
+            "{}{} # {}",
+            self.replay,
+            self.inputs,
+            comment.replace(['\u{85}', '\u{2028}', '\u{2029}'], " ")
+        )
+    }
+}
+
+/// The replay line in `line`, without the invisible characters that copied text can have.
+pub(super) fn without_comment(line: &str) -> &str {
+    let is_blank =
+        |c: char| c.is_whitespace() || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}');
+    line.split('#').next().unwrap_or_default().trim_matches(is_blank)
+}
+
+static CPU: LazyLock<String> = LazyLock::new(|| {
+    let text = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    let field = |name| {
+        text.lines()
+            .filter_map(|line| line.split_once(':'))
+            .find(|(key, _)| key.trim() == name)
+            .map_or("unknown", |(_, it)| it.trim())
+    };
+    format!("{} (model {})", field("model name"), field("model"))
+});
+
+pub(crate) const OTHER_STARTS: usize = 8;
