@@ -20,8 +20,20 @@ pub(crate) fn run_in_order<T: Send>(
     count: usize,
     jobs: usize,
     run: impl Fn(usize) -> T + Sync,
+    merge: impl FnMut(usize, T) -> ControlFlow<()>,
+) {
+    run_with_tail(count, &[], jobs, run, merge);
+}
+
+/// Like [`run_in_order`]. `tail` has the last few numbers, in the order in which their runs should begin.
+pub(crate) fn run_with_tail<T: Send>(
+    count: usize,
+    tail: &[usize],
+    jobs: usize,
+    run: impl Fn(usize) -> T + Sync,
     mut merge: impl FnMut(usize, T) -> ControlFlow<()>,
 ) {
+    assert!(tail.len() <= count.min(AHEAD_MAX), "the runs of the tail must not wait for each other");
     if jobs < 2 {
         for number in 0..count {
             if merge(number, run(number)).is_break() {
@@ -40,7 +52,11 @@ pub(crate) fn run_in_order<T: Send>(
                 // If `run` panics, no thread may wait for its result.
                 let stops = StopsAll(merged);
                 loop {
-                    let number = next.fetch_add(1, Ordering::Relaxed);
+                    let turn = next.fetch_add(1, Ordering::Relaxed);
+                    let number = turn
+                        .checked_sub(count - tail.len())
+                        .and_then(|index| tail.get(index))
+                        .map_or(turn, |it| *it);
                     if number >= count
                         || !merged.wait_until_near(number)
                         || sender.send((number, run(number))).is_err()
@@ -144,6 +160,12 @@ mod tests {
             assert_eq!(merged(jobs, 1000), all);
             assert_eq!(merged(jobs, 50), all[..=50]);
         }
+        let mut reordered = Vec::new();
+        super::run_with_tail(200, &[199, 197, 198], 3, work, |number, result| {
+            reordered.push((number, result));
+            ControlFlow::Continue(())
+        });
+        assert_eq!(reordered, all);
         run_in_order(0, 4, work, |_, _| panic!("there is nothing to merge"));
     }
 

@@ -119,7 +119,7 @@ impl Campaign<'_> {
                 .unwrap_or(false)
         });
         let was_running = self.stopwatch.set_running(!self.is_command);
-        run.shrunk = self.shrink(run).filter(|shrunk| fits_line(shrunk));
+        run.shrunk = self.shrink(run).filter(fits_line);
         if let Some(shrunk) = &run.shrunk {
             run.replay.seed = shrunk.seed;
             run.replay.tape = run.replay.outline().join(Some(shrunk.tape.clone()));
@@ -143,7 +143,7 @@ impl Campaign<'_> {
 
     fn shrink(&mut self, run: &FailedRun) -> Option<Shrunk> {
         let time_max = self.plan.shrink_time_max.saturating_sub(self.causes.shrinking);
-        if self.plan.shrink_runs_max == 0 || time_max.is_zero() {
+        if self.plan.shrink_runs_max == 0 || time_max.is_zero() || is_stop_requested() {
             return None;
         }
         let (inner, replay) = (self.scenario, &run.replay);

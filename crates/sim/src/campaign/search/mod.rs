@@ -12,6 +12,7 @@ mod table;
 pub(crate) mod tally;
 pub(super) mod work;
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,7 +20,7 @@ use std::time::Duration;
 
 use crate::assertions::all_sometimes_reached;
 use crate::campaign::fresh_process::FreshProcess;
-use crate::campaign::parallel::run_in_order;
+use crate::campaign::parallel::{run_in_order, run_with_tail};
 use crate::campaign::progress::Progress;
 use crate::campaign::replay_line::Replay;
 use crate::campaign::replay_line::inputs::Inputs;
@@ -156,7 +157,7 @@ impl Campaign<'_> {
 
     /// Makes the runs in generations. Each depends only on the earlier ones, and so not on the number of threads.
     fn run_seeds(&mut self) -> ControlFlow<()> {
-        let (plan, scenario) = (self.plan, self.scenario);
+        let Self { plan, scenario, stopwatch, is_command, .. } = *self;
         let count = match plan.control {
             IterationControl::FixedCount(count) | IterationControl::UntilAllSometimesReached(count) => count,
             IterationControl::UntilCoverageStable { max_iterations, .. } => max_iterations,
@@ -170,6 +171,13 @@ impl Campaign<'_> {
             let run = |index: usize| {
                 let number = (first + index) as u64;
                 let is_checked = is_checked(number, count, plan.check_every, has_outlines);
+                // The runs that have begun still count.
+                let is_late = is_command
+                    && number > 0
+                    && matches!(plan.control, IterationControl::TimeLimit(limit) if stopwatch.elapsed() >= limit);
+                if is_late || is_stop_requested() {
+                    return None;
+                }
                 let _shared = plan.process.as_ref().filter(|_| number != 0).map(FreshProcess::exclude);
                 timed(
                     scenario,
@@ -177,35 +185,51 @@ impl Campaign<'_> {
                     is_checked,
                     plan.process.as_ref().filter(|_| number == 0),
                 )
+                .into()
             };
-            run_in_order(generation.len(), plan.jobs, run, |index, (outcome, cost)| {
-                made += 1;
-                let replay = &generation[index];
-                let excused = outcome.cause().filter(|_| outcome.abandoned().is_none()).and_then(|cause| {
-                    self.schedule.corpora.sites.excuse(
-                        scenario,
-                        replay,
-                        &outcome,
-                        !self.report.causes.contains_key(&cause),
-                    )
-                });
-                let (replay, outcome) = excused.unwrap_or_else(|| (replay.clone(), outcome));
-                if outcome.abandoned().is_none() {
-                    self.schedule.learn(&replay, &outcome);
-                }
-                // The other runs with that start would only repeat its failure.
-                let is_start_broken = outcome.report.is_in_setup && replay.outline().start.is_some();
-                self.schedule.starts.iter_mut().filter(|_| is_start_broken).for_each(Starts::change_start);
-                flow = self.take(outcome, cost, &replay, false);
-                has_enough = self.has_enough();
-                progress.report_runs(
-                    made,
-                    count,
-                    self.report.failed_runs(),
-                    self.schedule.corpora.features.reach().last_new,
-                );
-                if has_enough || is_start_broken { ControlFlow::Break(()) } else { flow }
-            });
+            run_with_tail(
+                generation.len(),
+                &self.longest_first(&generation),
+                plan.jobs,
+                run,
+                |index, result| {
+                    let Some((outcome, cost)) = result else {
+                        has_enough = true;
+                        return flow;
+                    };
+                    made += 1;
+                    let replay = &generation[index];
+                    let excused =
+                        outcome.cause().filter(|_| outcome.abandoned().is_none()).and_then(|cause| {
+                            self.schedule.corpora.sites.excuse(
+                                scenario,
+                                replay,
+                                &outcome,
+                                !self.report.causes.contains_key(&cause),
+                            )
+                        });
+                    let (replay, outcome) = excused.unwrap_or_else(|| (replay.clone(), outcome));
+                    if outcome.abandoned().is_none() {
+                        self.schedule.learn(&replay, &outcome);
+                    }
+                    // The other runs with that start would only repeat its failure.
+                    let is_start_broken = outcome.report.is_in_setup && replay.outline().start.is_some();
+                    self.schedule
+                        .starts
+                        .iter_mut()
+                        .filter(|_| is_start_broken)
+                        .for_each(Starts::change_start);
+                    flow = self.take(outcome, cost, &replay, false);
+                    has_enough = self.has_enough();
+                    progress.report_runs(
+                        made,
+                        count,
+                        self.report.failed_runs(),
+                        self.schedule.corpora.features.reach().last_new,
+                    );
+                    if (has_enough && !is_command) || is_start_broken { ControlFlow::Break(()) } else { flow }
+                },
+            );
         }
         self.report.reach = self.schedule.corpora.features.reach();
         let sites = &mut self.schedule.corpora.sites;
@@ -221,6 +245,21 @@ impl Campaign<'_> {
             }
         }
         flow
+    }
+
+    /// The last runs of a generation, with the longest first, so that all jobs end at about the same time. The order of
+    /// earlier runs does not matter for that.
+    fn longest_first(&self, generation: &[Replay]) -> Vec<usize> {
+        let count = if self.is_command && !self.plan.stops_at_first_failure {
+            self.plan.jobs.saturating_mul(4)
+        } else {
+            0
+        };
+        let mut tail: Vec<usize> = (generation.len().saturating_sub(count)..generation.len()).collect();
+        tail.sort_by_cached_key(|index| {
+            Reverse(generation[*index].outline().length.unwrap_or(Duration::MAX))
+        });
+        tail
     }
 
     /// At most `count` runs that follow the first `made` ones.
@@ -381,7 +420,7 @@ impl Campaign<'_> {
     fn take_warnings(&mut self, mut warnings: BTreeMap<String, String>, replay: &Replay) {
         let known = &mut self.report.warnings;
         warnings.retain(|cause, _| !known.contains_key(cause));
-        if warnings.is_empty() || known.len() >= WARNINGS_MAX {
+        if warnings.is_empty() || known.len() >= WARNINGS_MAX || is_stop_requested() {
             return;
         }
         let request = Request { keep: Keep::Last(1), ..replay.request() };
