@@ -93,10 +93,10 @@ pub(crate) struct TestArgs {
     /// Stop at the first failure
     #[arg(long)]
     pub(crate) fail_fast: bool,
-    /// Do not pass if an assertion or a test command was never reached
+    /// Do not pass if an assertion, a test command or a fault of `with` was never reached, or if a server dies by a signal without any fault
     #[arg(long)]
     pub(crate) strict: bool,
-    /// Also write the result to a .json file, or as JUnit to an .xml file; can be repeated
+    /// Also write the result to a .json, .html or .md file, or as JUnit to an .xml file; can be repeated
     #[arg(long, value_name = "FILE", value_parser = report)]
     pub(crate) report: Vec<PathBuf>,
     /// The directory for the files of failures [default: sim-failures beside the Compose file]
@@ -156,8 +156,10 @@ fn shard(text: &str) -> Result<(usize, usize), &'static str> {
 }
 
 fn report(text: &str) -> Result<PathBuf, &'static str> {
-    let is_known = |path: &PathBuf| path.extension().is_some_and(|it| it == "json" || it == "xml");
-    Some(text.into()).filter(is_known).ok_or("expected a name that ends in .json or .xml")
+    let is_known = |path: &PathBuf| {
+        path.extension().is_some_and(|it| ["json", "xml", "html", "md"].iter().any(|known| it == *known))
+    };
+    Some(text.into()).filter(is_known).ok_or("expected a name that ends in .json, .xml, .html or .md")
 }
 
 const EXAMPLES: &str = "\
@@ -214,7 +216,7 @@ Exit codes:
   0  passed
   1  a run failed
   2  an error in the arguments, the file or an image
-  3  inconclusive: never ready, no check, or almost no work";
+  3  inconclusive: never ready, no check, almost no work, an abandoned run, or a signal";
 
 const UP_HELP: &str = "\
 This is the first run of `samestep test`. The services start, the clients work, and the servers stop.
@@ -223,7 +225,7 @@ Exit codes:
   0  the run passed
   1  the run failed
   2  an error in the arguments, the file or an image
-  3  the system never became ready, or a known failure ended the run";
+  3  the system never became ready, a known failure ended the run, or it was abandoned";
 
 const REPLAY_HELP: &str = "\
 Examples:
@@ -239,5 +241,6 @@ changed, it lists the calls since its last sync. --exec boots the service first,
 --export, --strace and --gdb do not change the run. gdb shows the thread that runs, and can only read. A breakpoint applies \
 to each process of the program, also after a restart.
 
-A directory has the files and profiles of its search. The exit code is 1 if the run fails, and 0 if it passes. With --export, it is 0. With \
+A directory has the files and profiles of its search. If a saved failure passes, a plain replay tries its faults from 8 other starts. \
+The exit code is 1 if a run fails, 0 if all pass, and 3 if one is abandoned. With --export, it is 0. With \
 --exec and --gdb, it is that of the command or of gdb.";

@@ -177,6 +177,11 @@ fn in_canonical_directory(path: &Path) -> PathBuf {
     directory.zip(path.file_name()).map(|(directory, name)| directory.join(name)).unwrap_or_default()
 }
 
+/// The relative path between two directories. `None` if one is missing.
+pub(crate) fn way_from(from: &Path, to: &Path) -> Option<String> {
+    Some(relative(&to.canonicalize().ok()?, &from.canonicalize().ok()?).ok()?.display().to_string())
+}
+
 /// The way to `path` from the canonical directory `from`.
 fn relative(path: &Path, from: &Path) -> Result<PathBuf> {
     let path = absolute(path)?;

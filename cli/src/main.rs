@@ -11,7 +11,6 @@ mod gdb;
 mod replay;
 mod report;
 mod search;
-mod tally;
 mod terminal;
 mod up;
 mod variables;

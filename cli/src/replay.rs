@@ -43,7 +43,7 @@ pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
         note(warning);
         report = rest;
     }
-    print(&format!("{report}{}", files_text(&run)));
+    print(&format!("{report}{}", files_text(run.directory.as_ref())));
     Ok(if run.is_abandoned { INCONCLUSIVE } else { run.failure.is_some().into() })
 }
 

@@ -1,39 +1,38 @@
 //! `samestep test`.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::num::{NonZeroU64, NonZeroUsize};
-use std::path::Path;
 use std::sync::Mutex;
 
 use samestep_compose::Project;
 use samestep_sim::IterationControl;
-use samestep_sim::command::{Listener, Search, new_seed};
+use samestep_sim::command::{Findings, Listener, Search, Verdict, new_seed};
 
 use crate::Result;
 use crate::args::TestArgs;
 use crate::files::Files;
-use crate::report::Report;
+use crate::report::{Report, Shard};
 use crate::terminal::{counted, note, print};
 
 /// Returns the exit code.
 pub(crate) fn run(args: &TestArgs) -> Result<u8> {
     let master_seed = args.seed.or_else(|| args.time.map(|_| new_seed())).unwrap_or(0);
-    let report = Report::new(master_seed, args.strict);
+    let (number, count) = args.shard.unwrap_or((1, 1));
+    let shard = Shard { number, count, strict: args.strict, ..Shard::default() };
+    let mut report = Report { master_seed: master_seed.to_string(), ..Report::unended(Some(shard.clone())) };
     let mut files = Files::find(args.project.selection(&args.files));
     if let Ok(files) = &mut files {
         args.report.iter().chain(&args.output).try_for_each(|path| files.hide(path))?;
     }
     // A wrong path must not cost a search, and the pass of an earlier search must not outlive an error or a signal.
-    args.report.iter().try_for_each(|path| write(path, &report))?;
+    report.write(&args.report)?;
     let files = files?;
     let mut directory = args.output.clone().unwrap_or_else(|| files.default_output());
     let project = files.load()?;
     directory.extend(args.shard.map(|(number, _)| format!("shard-{number}")));
     let output = files.output(&project, directory)?;
 
-    let (shard, shard_count) = args.shard.unwrap_or((1, 1));
-    let runs = args.runs.get().div_ceil(shard_count);
+    let runs = args.runs.get().div_ceil(count);
     let length =
         args.time.map_or_else(|| counted(runs, "run"), |time| humantime::format_duration(time).to_string());
     note(&format!("{}: searching for {length}, with --seed {master_seed}", project.name()));
@@ -48,7 +47,7 @@ pub(crate) fn run(args: &TestArgs) -> Result<u8> {
         name: project.name().to_owned(),
         control: args.time.map_or(IterationControl::FixedCount(runs), IterationControl::TimeLimit),
         master_seed,
-        shard: (shard, shard_count),
+        shard: (number, count),
         jobs: args.jobs.map(NonZeroUsize::get),
         regressions: files.regressions(),
         shrink_budget: args.shrink,
@@ -59,9 +58,22 @@ pub(crate) fn run(args: &TestArgs) -> Result<u8> {
     };
     let findings = search.run(&output, phase_printer(), &|test| project.define(test))?;
 
-    let report = report.finish(project.name(), findings, &output.replayer);
+    let doubt =
+        if let Verdict::Inconclusive(doubt) = findings.verdict { Some(doubt.to_string()) } else { None };
+    let has_failed = findings.verdict == Verdict::Failed;
+    let search =
+        (findings.runs > 0 && findings.configuration != 0).then(|| search_id(&project, &findings, args.seed));
+    report.shard = Some(Shard {
+        search,
+        doubt: doubt.clone(),
+        regressions: files.regressions().display().to_string(),
+        ..shard
+    });
+    let mut report = Report { project: project.name().to_owned(), replayer: output.replayer, ..report }
+        .with_findings(findings);
+    report.judge(has_failed, doubt, args.strict);
     print(&report.text());
-    args.report.iter().try_for_each(|path| write(path, &report))?;
+    report.write(&args.report)?;
     Ok(report.exit_code())
 }
 
@@ -80,8 +92,14 @@ fn phase_printer() -> Listener {
     })
 }
 
-fn write(path: &Path, report: &Report<'_>) -> Result<()> {
-    let text = if path.extension().is_some_and(|it| it == "xml") { report.junit() } else { report.json() };
-    let written = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(path, text));
-    Ok(written.map_err(|error| format!("cannot write the report {}: {error}", path.display()))?)
+/// A hash of all that the shards of one search have in common.
+fn search_id(project: &Project, findings: &Findings, seed: Option<u64>) -> String {
+    let shared = (
+        findings.configuration,
+        Vec::from_iter(findings.known.keys()),
+        project.images(),
+        seed,
+        env!("CARGO_PKG_VERSION"),
+    );
+    format!("{:08x}", crc32fast::hash(format!("{shared:?}").as_bytes()))
 }

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::path::Path;
 
-use samestep_sim::command::{ExplainedRun, Listener, LogLine};
+use samestep_sim::command::{Listener, LogLine};
 
 /// Prints a result. If the reader has gone, the exit code and the files still have it.
 pub(crate) fn print(text: &str) {
@@ -56,11 +56,11 @@ pub(crate) fn print_log_line(line: LogLine<'_>) {
 }
 
 /// The files to look at next. Empty if the run has none.
-pub(crate) fn files_text(run: &ExplainedRun) -> String {
+pub(crate) fn files_text(directory: Option<&impl AsRef<Path>>) -> String {
     let lines = |directory| {
         format!(
             "  timeline: {directory}/timeline.html\n  logs:     {directory}/*.log\n  report:   {directory}/report.txt\n"
         )
     };
-    run.directory.as_ref().map(|directory| lines(directory.display())).unwrap_or_default()
+    directory.map(|directory| lines(directory.as_ref().display())).unwrap_or_default()
 }

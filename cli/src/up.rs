@@ -23,6 +23,6 @@ pub(crate) fn run(args: &UpArgs) -> Result<u8> {
         Verdict::Inconclusive(Doubt::Abandoned) => "INCONCLUSIVE: the run was abandoned",
         Verdict::Inconclusive(_) => "INCONCLUSIVE: a known failure ended the run before its checks",
     };
-    print(&format!("\n{}{}\n{result}", run.text, files_text(&run)));
+    print(&format!("\n{}{}\n{result}", run.text, files_text(run.directory.as_ref())));
     Ok(exit_code(verdict))
 }

@@ -102,6 +102,12 @@ impl Project {
         &self.plan().variables
     }
 
+    /// The id of each image and the time of its build, by its name.
+    pub fn images(&self) -> BTreeMap<&str, (&str, Option<&str>)> {
+        let images = self.variants.plans().flat_map(|plan| plan.images());
+        images.map(|(name, image)| (name.as_str(), (image.id.as_str(), image.created.as_deref()))).collect()
+    }
+
     /// Lines with the role of each service.
     pub fn overview(&self) -> Vec<String> {
         self.plan().overview()

@@ -132,7 +132,7 @@ pub mod command {
     pub use crate::campaign::TYPED_BYTES_MAX;
     pub use crate::campaign::command::evidence::{Original, RunEnd};
     pub use crate::campaign::command::guard::Abandoned;
-    pub use crate::campaign::command::replay::{inspect, replay};
+    pub use crate::campaign::command::replay::{inspect, replay, save};
     pub use crate::campaign::command::worker::Snapshots;
     pub use crate::campaign::command::{
         Cause, ExplainedRun, Findings, Output, SAVED_FILE, Search, ShrinkBudget, up,
@@ -143,6 +143,7 @@ pub mod command {
     pub use crate::disk::{ImageEntry, ImageKind, Loss};
     pub use crate::failure::limit::stop_when;
     pub use crate::kernel::fault_log::effects::Effect;
+    pub use crate::report::html::{COLOURS, escaped as escape_html};
     pub use crate::report::{ExportedDisk, Shortfalls, prepare_export, write_entries};
     pub use crate::run::inspection::Inspection;
     pub use crate::run::listener::{Listener, LogLine};

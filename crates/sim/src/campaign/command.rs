@@ -14,6 +14,8 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use xxhash_rust::xxh3::xxh3_64;
+
 use crate::campaign::check::{COMPARE_EVERY, SHRINK_RUNS_MAX, test_scenario};
 use crate::campaign::environment::{TestName, seed_of_shard};
 use crate::campaign::failure_text::{notes, reach_text, unused_faults_text, warnings_text};
@@ -103,8 +105,6 @@ pub struct Findings {
     pub abandoned: Vec<Abandoned>,
     /// The known ones, by their texts.
     pub known: BTreeMap<String, KnownCause>,
-    /// One line for each of those.
-    pub known_text: String,
     /// The checks, each with the number of runs in which it succeeded.
     pub checked: Vec<(String, usize)>,
     /// The servers that died by a signal before any fault, each with its number.
@@ -115,6 +115,8 @@ pub struct Findings {
     pub notes: String,
     /// A line with the faults that never took effect, or no text.
     pub unused_faults: String,
+    /// A hash of the services and their faults, without the date.
+    pub configuration: u64,
     /// The counters.
     pub tally: Tally,
 }
@@ -128,6 +130,31 @@ pub struct Cause {
     pub count: usize,
     /// The text for `x-samestep.known`. `None` if the system never became ready, or if the failure names nothing.
     pub known_entry: Option<String>,
+    /// A hash that each search gives this cause.
+    pub id: u64,
+    /// The number of its first run, from 1.
+    pub first_run: usize,
+    /// Number of faults in its story.
+    pub faults: usize,
+    /// Whether the search has added it to the regression file.
+    pub is_added: bool,
+}
+
+impl Cause {
+    fn new(run: ExplainedRun, cause: &str, report: &CampaignReport) -> Self {
+        let count =
+            report.causes.get(cause).unwrap_or(&0) + report.other_tests.get(cause).map_or(0, |it| it.runs);
+        let first_run = report.first_runs.get(cause).copied().unwrap_or(1);
+        Self {
+            run,
+            count: count.max(1),
+            known_entry: None,
+            id: xxh3_64(cause.as_bytes()),
+            first_run,
+            faults: 0,
+            is_added: false,
+        }
+    }
 }
 
 /// One run with its report.
@@ -193,6 +220,7 @@ impl Search {
             let lengths =
                 if has_short_runs && runs_max > 1 { calibrate(scenario, &start) } else { Lengths::default() };
             print_now(estimate(&plan, full_time, lengths.shortest().map(|_| timer.elapsed())));
+            let configuration = start.config & 0xffff_ffff;
             let fails_without_faults = start.failure().is_some();
             let signalled: Vec<_> =
                 start.summary.iter().flat_map(|it| it.evidence.signalled.clone()).collect();
@@ -217,8 +245,12 @@ impl Search {
                 evidence.signalled.extend(signalled);
             }
             let (is_stopped, abandoned) = (is_stop_requested(), scenario.end_search());
-            Findings { fails_without_faults, ..Findings::explained(&report, scenario, output, directory) }
-                .with_abandoned(abandoned, is_stopped)
+            Findings {
+                fails_without_faults,
+                configuration,
+                ..Findings::explained(&report, scenario, output, directory)
+            }
+            .with_abandoned(abandoned, is_stopped)
         }))
     }
 
@@ -277,9 +309,10 @@ impl Findings {
             }
             let known_entry = entry_for(&run.failures[0], &run.cause, &failures_by_cause[&run.cause]);
             Cause {
-                run: explained,
-                count: report.causes[&run.cause] + report.other_tests.get(&run.cause).map_or(0, |it| it.runs),
                 known_entry,
+                faults: run.facts.as_ref().map_or(0, |facts| facts.faults),
+                is_added: !run.is_saved && index < CAUSES_SHOWN_MAX,
+                ..Cause::new(explained, &run.cause, report)
             }
         };
         let mut causes: Vec<Cause> =
@@ -288,7 +321,10 @@ impl Findings {
             report.other_tests.iter().filter(|(cause, _)| !report.causes.contains_key(*cause))
         {
             let run = ExplainedRun::new(Some(&test.failure), test.replay.to_string());
-            causes.push(Cause { run, count: test.runs, known_entry: entry_for(&test.failure, cause, &[]) });
+            causes.push(Cause {
+                known_entry: entry_for(&test.failure, cause, &[]),
+                ..Cause::new(run, cause, report)
+            });
         }
         let reach =
             if report.failed.is_empty() { reach_text(report, "--runs or --time") } else { String::new() };
@@ -319,11 +355,12 @@ impl Findings {
             causes: Vec::new(),
             abandoned: Vec::new(),
             known: report.known.clone(),
-            known_text: report.known_text(),
+
             checked: report.checked(),
             properties: report.properties(),
             notes: String::new(),
             unused_faults: String::new(),
+            configuration: 0,
             tally: report.tally.clone(),
         }
     }
@@ -430,7 +467,7 @@ fn never_ready(outcome: &mut Outcome, output: &Output, directory: &FailureDirect
     Findings {
         verdict: Verdict::Inconclusive(Doubt::NeverReady),
         failed_runs: 1,
-        causes: vec![Cause { run, count: 1, known_entry: None }],
+        causes: vec![Cause::new(run, &outcome.cause().unwrap_or_default(), &report)],
         notes: warnings_text(&outcome.report.diagnostics.warnings),
         ..Findings::of(&report)
     }

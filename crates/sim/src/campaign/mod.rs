@@ -109,6 +109,8 @@ pub(crate) struct CampaignReport {
     pub(crate) failed: Vec<FailedRun>,
     /// Number of failed runs per cause.
     pub(crate) causes: BTreeMap<String, usize>,
+    /// For each cause, the number of its first run, from 1.
+    pub(crate) first_runs: BTreeMap<String, usize>,
     /// The tests of a suite that have failed after another one of their run, by their causes.
     pub(crate) other_tests: BTreeMap<String, OtherTest>,
     /// The names of the checks that have failed a run.

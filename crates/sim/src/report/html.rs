@@ -73,12 +73,15 @@ fn row(mark: &Mark) -> Value {
     json!([mark.number, mark.time.as_nanos(), lane, mark.kind as u8, text, task, mark.message])
 }
 
-fn escaped(text: &str) -> String {
+/// `text` for an element, or for an attribute in double quotes.
+pub fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
 const PAGE: &str = include_str!("page.html");
-const STYLE: &str = include_str!("page.css");
+/// The variables of CSS that all pages use.
+pub const COLOURS: &str = include_str!("colours.css");
+const STYLE: &str = concat!(include_str!("colours.css"), include_str!("page.css"));
 const SCRIPT: &str = include_str!("page.js");
 /// Maximum number of events on the page. More would make it slow.
 const MARKS_MAX: usize = 100_000;

@@ -5,7 +5,7 @@ mod decisions;
 mod directory;
 mod explanation;
 mod export;
-mod html;
+pub(crate) mod html;
 mod last_steps;
 mod mark;
 mod output;

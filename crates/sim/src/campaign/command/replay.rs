@@ -2,15 +2,16 @@
 
 use std::error::Error;
 use std::ops::ControlFlow;
+use std::path::Path;
 
 use super::{ExplainedRun, Output, known_text};
 use crate::campaign::check::{passed_replay_text, test_scenario};
 use crate::campaign::failure_text::warnings_text;
 use crate::campaign::parallel::{jobs_of_machine, run_in_order};
 use crate::campaign::progress::print_now;
-use crate::campaign::replay_line::Replay;
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::saved::{Facts, Passes, Saved, other_starts};
+use crate::campaign::replay_line::{Replay, regressions};
 use crate::campaign::run_report::request_with_events;
 use crate::campaign::run_twice::compare_with_repetitions;
 use crate::failure::escaped;
@@ -98,6 +99,11 @@ pub fn inspect(
     let outcome = with_watch(|| Runner::default().run(&|test| Some(define(test)), &saved.replay.request()));
     // A part of a run has another hash than the whole, and reads other files.
     Ok(changes_text(&Saved::new(saved.replay, Inputs::default(), "", None), &outcome))
+}
+
+/// Adds the failure to a regression file, unless that has its run.
+pub fn save(line: &str, path: &Path) -> Result<(), Box<dyn Error>> {
+    Ok(regressions::add(path, &Saved::parse(line)?).map(drop)?)
 }
 
 /// The error is the first run that does not pass.

@@ -220,6 +220,9 @@ impl Campaign<'_> {
                         .filter(|_| is_start_broken)
                         .for_each(Starts::change_start);
                     flow = self.take(outcome, cost, &replay, false);
+                    self.report
+                        .tally
+                        .note_behaviours(self.report.runs, self.schedule.corpora.features.reach().features);
                     has_enough = self.has_enough();
                     progress.report_runs(
                         made,
@@ -373,6 +376,9 @@ impl Campaign<'_> {
             self.report.seeds.push(SeedReport { seed, hash, events, simulated, wall: cost.wall, has_failed });
         }
         let Some(cause) = cause else { return ControlFlow::Continue(()) };
+        for cause in [&cause].into_iter().chain(report.other_tests.iter().map(|(cause, _)| cause)) {
+            self.report.first_runs.entry(cause.clone()).or_insert(self.report.runs);
+        }
         let is_check = |failure: &&Failure| matches!(failure, Failure::Check { .. });
         self.report
             .false_checks

@@ -13,6 +13,8 @@ pub struct Tally {
     pub strategies: BTreeMap<&'static str, StrategyTally>,
     /// For each service and each kind of fault, the number of runs in which one has acted.
     pub faults: BTreeMap<String, BTreeMap<Effect, usize>>,
+    /// Each run that reached new checks or sequences of disk calls: its number, and their total so far.
+    pub behaviours: Vec<[usize; 2]>,
     combinations: BTreeSet<Vec<bool>>,
     combinations_max: usize,
 }
@@ -34,6 +36,12 @@ impl Tally {
     /// The number of combinations of varied values that runs had, and the number of all. `None` if nothing varies.
     pub fn combinations(&self) -> Option<(usize, usize)> {
         (self.combinations_max > 1).then_some((self.combinations.len(), self.combinations_max))
+    }
+
+    pub(super) fn note_behaviours(&mut self, run: usize, total: usize) {
+        if total > self.behaviours.last().map_or(0, |[_, before]| *before) {
+            self.behaviours.push([run, total]);
+        }
     }
 
     pub(super) fn add(&mut self, outcome: &Outcome) {

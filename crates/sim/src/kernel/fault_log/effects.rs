@@ -29,7 +29,7 @@ pub enum Effect {
 
 impl Effect {
     /// Those that a file need not ask for.
-    pub(crate) const OF_PRESETS: &[Self] = &[
+    pub const OF_PRESETS: &[Self] = &[
         Self::Crash,
         Self::PowerCut,
         Self::ChildKill,

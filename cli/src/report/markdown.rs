@@ -1,0 +1,47 @@
+//! A short report for the summary of a CI job.
+
+use std::fmt::Write as _;
+
+use super::{Report, Status};
+use crate::terminal::{counted, printable};
+
+impl Report {
+    pub(super) fn markdown(&self) -> String {
+        let (verdict, rest) = self.conclusion();
+        let mut text = format!("## {}: {verdict}\n\n{}\n", escaped(&self.project), escaped(&rest));
+        for (runs, headline, command) in self.entries().take(ITEMS_MAX) {
+            // An indented line is code, whatever it contains.
+            let _ = writeln!(
+                text,
+                "\n**{}:** {}\n\n    {}",
+                counted(runs, "run"),
+                escaped(&headline),
+                printable(&command).replace('\n', " ")
+            );
+        }
+        let unreached = self.properties.iter().filter(|it| it.status == Status::Unreached);
+        let mut items = self.remarks();
+        items.retain(|it| ["warning:", "known:", "not checked:"].iter().any(|start| it.starts_with(start)));
+        items.extend(unreached.map(|it| format!("not reached: {}", it.name)));
+        text.extend(items.iter().take(ITEMS_MAX).map(|item| format!("\n- {}", escaped(item))));
+        match [self.entries().count(), items.len()].map(|count| count.saturating_sub(ITEMS_MAX)) {
+            [0, 0] => text + "\n",
+            [entries, items] => format!("{text}\n\nThe other formats have {} more.\n", entries + items),
+        }
+    }
+}
+
+/// One line without markup.
+fn escaped(text: &str) -> String {
+    let escape = |letter: char| match letter {
+        '\n' => " ".to_owned(),
+        '&' => "&amp;".to_owned(),
+        '<' => "&lt;".to_owned(),
+        '>' => "&gt;".to_owned(),
+        '\\' | '`' | '*' | '_' | '[' | ']' | '(' | '#' | '|' | '~' | '$' | '@' | '!' => format!("\\{letter}"),
+        _ => letter.to_string(),
+    };
+    printable(text).chars().map(escape).collect()
+}
+
+const ITEMS_MAX: usize = 20;

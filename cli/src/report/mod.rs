@@ -1,0 +1,323 @@
+//! The result of a search, or of several shards. Its fields are the keys of the JSON report, and each other format
+//! follows from them.
+
+mod findings;
+mod html;
+mod junit;
+mod markdown;
+mod plot;
+mod text;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use samestep_sim::command::{self, Abandoned, DiskFailure, Effect};
+use serde::{Deserialize, Serialize};
+
+use crate::Result;
+use crate::files::way_from;
+use crate::terminal::{counted, printable};
+
+/// Reports of releases lack some keys.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Report {
+    pub(crate) version: u32,
+    pub(crate) project: String,
+    pub(crate) verdict: Verdict,
+    /// The reason why it is inconclusive.
+    pub(crate) reason: Option<String>,
+    /// Many readers of JSON round numbers above 2^53.
+    pub(crate) master_seed: String,
+    pub(crate) runs: usize,
+    pub(crate) saved_runs: usize,
+    pub(crate) failed_runs: usize,
+    pub(crate) fails_without_faults: bool,
+    pub(crate) causes: Vec<Cause>,
+    pub(crate) abandoned: Vec<Abandoned>,
+    pub(crate) known: Vec<Known>,
+    /// For each check, the number of runs in which it succeeded.
+    pub(crate) checks: BTreeMap<String, usize>,
+    pub(crate) properties: Vec<Property>,
+    /// The servers that died before any fault, each with its signal.
+    pub(crate) signalled: BTreeMap<String, i32>,
+    pub(crate) combinations: Option<Combinations>,
+    /// By service and kind, the number of runs in which a fault acted.
+    pub(crate) faults: BTreeMap<String, BTreeMap<String, usize>>,
+    pub(crate) strategies: Vec<Strategy>,
+    /// Numbers of runs, each with the number of behaviours that they reached.
+    pub(crate) behaviours: Vec<[usize; 2]>,
+    pub(crate) notes: Vec<String>,
+    /// `None` for a merge, and for a report of a release.
+    pub(crate) shard: Option<Shard>,
+    /// The command that takes a replay line as its last argument.
+    pub(crate) replayer: String,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Verdict {
+    Passed,
+    Failed,
+    #[default]
+    Inconclusive,
+}
+
+/// The facts that only a merge needs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Shard {
+    pub(crate) number: usize,
+    pub(crate) count: usize,
+    /// Equal for the shards of one search. `None` if the search has not begun.
+    pub(crate) search: Option<String>,
+    pub(crate) strict: bool,
+    /// The reason why it is inconclusive even without `--strict`, or has ended early.
+    pub(crate) doubt: Option<String>,
+    /// The path of its regression file.
+    pub(crate) regressions: String,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Cause {
+    pub(crate) id: Option<String>,
+    pub(crate) message: String,
+    pub(crate) runs: usize,
+    pub(crate) first_run: usize,
+    pub(crate) faults: usize,
+    /// Empty if there are too many causes.
+    pub(crate) story: String,
+    pub(crate) replay: String,
+    pub(crate) command: String,
+    pub(crate) directory: Option<String>,
+    /// The same, relative to the directory of the report's file.
+    pub(crate) directory_from_report: Option<String>,
+    pub(crate) known_entry: Option<String>,
+    /// The line that the regression file has gained.
+    pub(crate) regression: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Known {
+    pub(crate) text: String,
+    pub(crate) runs: usize,
+    pub(crate) message: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Property {
+    pub(crate) kind: String,
+    pub(crate) name: String,
+    pub(crate) status: Status,
+}
+
+/// A merge keeps the greatest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Status {
+    Unreached,
+    Reached,
+    Passed,
+    Known,
+    Failed,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Combinations {
+    tried: usize,
+    total: usize,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Strategy {
+    pub(crate) name: String,
+    pub(crate) runs: usize,
+    pub(crate) failed_runs: usize,
+    pub(crate) events: u64,
+    pub(crate) simulated_seconds: u64,
+}
+
+pub(crate) const fn exit_code(verdict: command::Verdict) -> u8 {
+    match verdict {
+        command::Verdict::Passed => 0,
+        command::Verdict::Failed => 1,
+        command::Verdict::Inconclusive(_) => INCONCLUSIVE,
+    }
+}
+
+impl Report {
+    /// The report of a search that has not ended.
+    pub(crate) fn unended(shard: Option<Shard>) -> Self {
+        let reason = Some(UNENDED.to_owned());
+        let shard = shard.map(|shard| Shard { doubt: reason.clone(), ..shard });
+        Self { version: VERSION, project: "samestep".to_owned(), reason, shard, ..Self::default() }
+    }
+
+    /// Sets the verdict.
+    pub(crate) fn judge(&mut self, has_failed: bool, doubt: Option<String>, is_strict: bool) {
+        let of_strict = || self.gap().filter(|_| is_strict).map(|gap| format!("{gap}, and --strict is set"));
+        self.reason = doubt.or_else(of_strict).filter(|_| !has_failed);
+        self.verdict = match self.reason {
+            Some(_) => Verdict::Inconclusive,
+            None if has_failed => Verdict::Failed,
+            None => Verdict::Passed,
+        };
+    }
+
+    pub(crate) const fn exit_code(&self) -> u8 {
+        match self.verdict {
+            Verdict::Passed => 0,
+            Verdict::Failed => 1,
+            Verdict::Inconclusive => INCONCLUSIVE,
+        }
+    }
+
+    /// Writes each file in the format of its extension.
+    pub(crate) fn write(&mut self, paths: &[PathBuf]) -> Result<()> {
+        for path in paths {
+            self.write_one(path)
+                .map_err(|error| format!("cannot write the report {}: {error}", path.display()))?;
+        }
+        Ok(())
+    }
+
+    fn write_one(&mut self, path: &Path) -> Result<()> {
+        let parent = Path::new(".").join(path).with_file_name("");
+        fs::create_dir_all(&parent)?;
+        for cause in &mut self.causes {
+            cause.directory_from_report =
+                cause.directory.as_ref().and_then(|it| way_from(&parent, it.as_ref()));
+        }
+        let text = match path.extension().and_then(|it| it.to_str()) {
+            Some("xml") => self.junit(),
+            Some("html") => self.html(),
+            Some("md") => self.markdown(),
+            _ => serde_json::to_string_pretty(self)? + "\n",
+        };
+        Ok(fs::write(path, text)?)
+    }
+
+    /// The first reason why `--strict` refuses a pass.
+    fn gap(&self) -> Option<String> {
+        let is_unreached = self.properties.iter().any(|it| it.status == Status::Unreached);
+        let mut requested =
+            DiskFailure::ALL.map(DiskFailure::name).into_iter().chain([Effect::NewAddress.name()]);
+        let unused = requested
+            .find(|kind| self.faults.values().filter_map(|counts| counts.get(*kind)).max() == Some(&0));
+        let signalled = self.signalled.first_key_value();
+        (is_unreached.then(|| "an assertion or a test command was never reached".to_owned()))
+            .or(unused.map(|kind| format!("`{kind}` of `faults.with` acted in no run")))
+            .or(signalled.map(|(name, signal)| format!("{name} died by signal {signal} without any fault")))
+    }
+
+    /// The verdict in capitals, and the rest of its line.
+    fn conclusion(&self) -> (&'static str, String) {
+        let runs = counted(self.runs, "run");
+        match self.verdict {
+            Verdict::Inconclusive => ("INCONCLUSIVE", self.reason.clone().unwrap_or_default()),
+            Verdict::Failed => ("FAILED", format!("{} of {runs}", self.failed_runs)),
+            Verdict::Passed => {
+                let most = self.checks.values().copied().max().unwrap_or(0);
+                let runs = if most < self.runs { format!("{most} of {runs}") } else { runs };
+                let mut checks: Vec<_> = self.checks.iter().filter(|(_, runs)| **runs > 0).collect();
+                // The number of assertions comes last.
+                checks.sort_by_key(|(name, _)| name.starts_with(char::is_numeric));
+                let name = |(name, runs): (&String, &usize)| {
+                    if *runs < most { format!("{name} (in {runs})") } else { name.clone() }
+                };
+                let saved = match self.saved_runs {
+                    0 => String::new(),
+                    count => format!("; {count} of them repeated saved failures"),
+                };
+                (
+                    "PASSED",
+                    format!(
+                        "{runs} checked {}{saved}",
+                        checks.into_iter().map(name).collect::<Vec<_>>().join(", ")
+                    ),
+                )
+            }
+        }
+    }
+
+    /// The notes, and lines about the parts of the test that did not count.
+    fn remarks(&self) -> Vec<String> {
+        // The table of faults says the same.
+        let mut lines: Vec<String> =
+            self.notes.iter().filter(|it| !it.starts_with("these faults were enabled")).cloned().collect();
+        let unended =
+            self.properties.iter().filter(|it| it.kind == "command" && it.status == Status::Unreached);
+        lines.extend(unended.map(|it| format!("the test command {} ended in no run", it.name)));
+        let unchecked = self.checks.iter().filter(|(_, runs)| **runs == 0 && self.verdict != Verdict::Failed);
+        lines.extend(
+            unchecked.map(|(name, _)| format!("not checked: {name}, because of a known failure in each run")),
+        );
+        lines.extend(
+            self.combinations
+                .map(|it| format!("the runs had {} of {} combinations of `vary`", it.tried, it.total)),
+        );
+        lines.extend(self.known.iter().map(|Known { text, runs, message }| match message {
+            Some(message) => format!("known: {runs} x {}", headline(message)),
+            None => format!("known: no run had {text:?}. If it is fixed, remove it from `x-samestep.known`"),
+        }));
+        lines
+    }
+
+    /// The kinds of faults, and then a row for each service. Empty if the search has made no run.
+    fn fault_table(&self) -> Vec<Vec<String>> {
+        let mut kinds =
+            Vec::from_iter(self.faults.values().flat_map(BTreeMap::keys).collect::<BTreeSet<_>>());
+        kinds.sort_by_key(|kind| {
+            Effect::OF_PRESETS.iter().position(|it| it.name() == *kind).unwrap_or(usize::MAX)
+        });
+        let row = |name: &str, cell: &dyn Fn(&String) -> String| {
+            [printable(name)].into_iter().chain(kinds.iter().map(|kind| cell(kind))).collect()
+        };
+        let head = (!kinds.is_empty()).then(|| row("", &String::clone));
+        head.into_iter()
+            .chain(
+                self.faults
+                    .iter()
+                    .map(|(name, counts)| row(name, &|kind| counts.get(kind).unwrap_or(&0).to_string())),
+            )
+            .collect()
+    }
+
+    /// Each cause and each reason for abandoned runs: its number of runs, its headline and its command.
+    fn entries(&self) -> impl Iterator<Item = (usize, String, String)> {
+        let abandoned = |it: &Abandoned| {
+            (it.runs, format!("abandoned: {}", headline(&it.message)), self.command_of_line(&it.replay))
+        };
+        self.causes
+            .iter()
+            .map(|it| (it.runs, headline(&it.message), it.command.clone()))
+            .chain(self.abandoned.iter().map(abandoned))
+    }
+
+    pub(crate) fn command_of(&self, cause: &Cause) -> String {
+        let of_directory = cause
+            .directory
+            .as_ref()
+            .map(|it| format!("samestep replay {}", crate::terminal::word(it.as_ref())));
+        of_directory.unwrap_or_else(|| self.command_of_line(&cause.replay))
+    }
+
+    fn command_of_line(&self, line: &str) -> String {
+        if line.len() > command::TYPED_BYTES_MAX {
+            return "(the replay line is too long for a command)".to_owned();
+        }
+        format!("{} '{}'", self.replayer, line.replace('\'', ""))
+    }
+}
+
+fn headline(message: &str) -> String {
+    printable(message.lines().next().unwrap_or_default())
+}
+
+pub(crate) const INCONCLUSIVE: u8 = 3;
+/// Raised when a key is removed or changes its meaning.
+pub(crate) const VERSION: u32 = 1;
+const UNENDED: &str =
+    "the search did not end: it was interrupted, or had an error. Its output has any failures so far";
