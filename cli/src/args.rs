@@ -24,6 +24,9 @@ pub(crate) enum Cli {
     /// Run a failure again, and look at its files, calls and variables
     #[command(after_help = REPLAY_HELP)]
     Replay(ReplayArgs),
+    /// Give one verdict for the reports of several shards
+    #[command(after_help = MERGE_HELP)]
+    Merge(MergeArgs),
     /// Check that the output of a command is reproducible: see `samestep check --help`
     Check,
 }
@@ -78,7 +81,7 @@ pub(crate) struct TestArgs {
     /// The master seed, from which all runs follow [default: 0, or a new one with --time]
     #[arg(long)]
     pub(crate) seed: Option<u64>,
-    /// Run one of several searches with different seeds, such as 2/4; they need no merge
+    /// Run one of several searches with different seeds, such as 2/4; `samestep merge` sums their reports
     #[arg(long, value_name = "K/N", value_parser = shard)]
     pub(crate) shard: Option<(usize, usize)>,
     /// Number of runs at a time [default: the number of cores]
@@ -102,6 +105,22 @@ pub(crate) struct TestArgs {
     /// The directory for the files of failures [default: sim-failures beside the Compose file]
     #[arg(long, visible_alias = "keep", value_name = "DIRECTORY")]
     pub(crate) output: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct MergeArgs {
+    /// The JSON reports of all shards
+    #[arg(value_name = "REPORT", required = true)]
+    pub(crate) reports: Vec<PathBuf>,
+    /// As for `test`, but one shard is enough to reach an assertion [default: as in the shards]
+    #[arg(long)]
+    pub(crate) strict: bool,
+    /// Also write the result to a .json, .html or .md file, or as JUnit to an .xml file; can be repeated
+    #[arg(long, value_name = "FILE", value_parser = report)]
+    pub(crate) report: Vec<PathBuf>,
+    /// The regression file that gets one line for each new cause [default: that of the shards, below this directory]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) regressions: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
@@ -217,6 +236,20 @@ Exit codes:
   1  a run failed
   2  an error in the arguments, the file or an image
   3  inconclusive: never ready, no check, almost no work, an abandoned run, or a signal";
+
+const MERGE_HELP: &str = "\
+Examples:
+  samestep test --time 1h --shard 2/4 --output night --report night/2.json
+  samestep merge night/*.json --report night/index.html
+
+Copy the directory `night` of each shard into one checkout, and merge there. Each cause appears once, with its shortest \
+story and the command that replays it.
+
+Exit codes:
+  0  passed
+  1  a run failed
+  2  an error in the arguments, or no report can be read
+  3  inconclusive: a shard is missing, doubled, unfinished, inconclusive, or of another search";
 
 const UP_HELP: &str = "\
 This is the first run of `samestep test`. The services start, the clients work, and the servers stop.

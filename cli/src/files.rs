@@ -149,7 +149,9 @@ fn record_paths(paths: &[PathBuf], failure: &Path) -> Result<Value> {
 fn find_recorded(record: &Value, failure: &Path) -> Option<Vec<PathBuf>> {
     let from_failure: Vec<PathBuf> = list(&record["from_failure"]);
     let moved = from_failure.iter().map(|path| in_canonical_directory(&failure.join(path))).collect();
-    [moved, list(&record["typed"])].into_iter().find(|all: &Vec<PathBuf>| all.iter().all(|it| it.exists()))
+    let typed: Vec<PathBuf> = list(&record["typed"]);
+    let here = typed.iter().map(|path| path.file_name().unwrap_or_default().into()).collect();
+    [moved, typed, here].into_iter().find(|all: &Vec<PathBuf>| all.iter().all(|it| it.exists()))
 }
 
 fn texts(paths: &[PathBuf]) -> Vec<String> {

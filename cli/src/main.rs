@@ -8,6 +8,7 @@ mod args;
 mod evidence;
 mod files;
 mod gdb;
+mod merge;
 mod replay;
 mod report;
 mod search;
@@ -33,6 +34,7 @@ fn main() -> ExitCode {
         Cli::Test(args) => search::run(&args),
         Cli::Up(args) => up::run(&args),
         Cli::Replay(args) => replay::run(args),
+        Cli::Merge(args) => merge::run(&args),
         Cli::Check => unreachable!("lane-runner must take this subcommand"),
     };
     ExitCode::from(result.unwrap_or_else(|error| {

@@ -1,0 +1,193 @@
+//! Adds up the reports of shards. They ran side by side, so run `n` of one counts as `n` runs of each.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::path::Path;
+
+use super::Input;
+use crate::report::{Cause, Report, VERSION, Verdict};
+
+/// The sum without its causes and its verdict.
+pub(super) fn of(inputs: &[Input]) -> Report {
+    let all = || inputs.iter().map(|(_, report)| report);
+    let named = all().find(|it| !it.replayer.is_empty());
+    let mut sum = Report {
+        version: VERSION,
+        project: named.or(all().next()).map(|it| it.project.clone()).unwrap_or_default(),
+        replayer: named.map_or("samestep replay", |it| &it.replayer).to_owned(),
+        abandoned: grouped(
+            all().flat_map(|it| it.abandoned.clone()),
+            |it| shape(&it.message),
+            |sum, it| add(&mut sum.runs, it.runs),
+        ),
+        known: grouped(
+            all().flat_map(|it| it.known.clone()),
+            |it| it.text.clone(),
+            |sum, it| {
+                add(&mut sum.runs, it.runs);
+                sum.message = sum.message.take().or(it.message);
+            },
+        ),
+        properties: grouped(
+            all().flat_map(|it| &it.properties),
+            |it| (&it.kind, &it.name),
+            |sum, it| {
+                if it.status > sum.status {
+                    *sum = it;
+                }
+            },
+        )
+        .into_iter()
+        .cloned()
+        .collect(),
+        strategies: grouped(
+            all().flat_map(|it| it.strategies.clone()),
+            |it| it.name.clone(),
+            |sum, it| {
+                add(&mut sum.runs, it.runs);
+                add(&mut sum.failed_runs, it.failed_runs);
+                sum.events = sum.events.saturating_add(it.events);
+                sum.simulated_seconds = sum.simulated_seconds.saturating_add(it.simulated_seconds);
+            },
+        ),
+        checks: checks(inputs),
+        behaviours: behaviours(inputs),
+        notes: notes(inputs),
+        ..Report::default()
+    };
+    for report in all() {
+        add(&mut sum.runs, report.runs);
+        add(&mut sum.saved_runs, report.saved_runs);
+        add(&mut sum.failed_runs, report.failed_runs);
+        sum.fails_without_faults |= report.fails_without_faults;
+        sum.signalled.extend(report.signalled.clone());
+        sum.combinations = sum.combinations.max(report.combinations);
+        for (service, counts) in &report.faults {
+            let totals = sum.faults.entry(service.clone()).or_default();
+            for (kind, runs) in counts {
+                add(totals.entry(kind.clone()).or_default(), *runs);
+            }
+        }
+    }
+    sum
+}
+
+/// Each cause once, with its shortest story, and the report that has this story.
+pub(super) fn causes<'a>(inputs: &[Input<'a>]) -> Vec<(&'a Path, Cause)> {
+    let all = inputs.iter().flat_map(|(path, report)| {
+        report.causes.iter().map(move |cause| {
+            // A report of a release has only the parts of that line.
+            let is_old = report.shard.is_none() && report.verdict == Verdict::Failed;
+            let regression = cause
+                .regression
+                .clone()
+                .or_else(|| is_old.then(|| format!("{} # {}", cause.replay, cause.message)));
+            (
+                *path,
+                Cause {
+                    regression,
+                    first_run: cause.first_run.saturating_mul(inputs.len()),
+                    ..cause.clone()
+                },
+            )
+        })
+    });
+    let ids: BTreeMap<_, _> = inputs
+        .iter()
+        .flat_map(|(_, it)| &it.causes)
+        .filter_map(|it| Some((shape(&it.message), it.id.as_ref()?)))
+        .collect();
+    let key = |cause: &Cause| {
+        cause
+            .id
+            .as_ref()
+            .or_else(|| ids.get(&shape(&cause.message)).copied())
+            .or(cause.known_entry.as_ref())
+            .unwrap_or(&cause.message)
+            .clone()
+    };
+    let length = |it: &Cause| (it.story.is_empty(), it.faults, it.story.lines().count(), it.replay.len());
+    // A cause that the regression file had before needs no second line.
+    let was_saved = |it: &Cause| it.regression.is_none() && !it.story.is_empty();
+    let mut causes = grouped(
+        all,
+        |(_, cause)| key(cause),
+        |best, mut other| {
+            if length(&other.1) < length(&best.1) {
+                std::mem::swap(best, &mut other);
+            }
+            add(&mut best.1.runs, other.1.runs);
+            best.1.first_run = best.1.first_run.min(other.1.first_run);
+            best.1.regression.take_if(|_| was_saved(&other.1));
+        },
+    );
+    causes.sort_by_key(|(_, cause)| cause.first_run);
+    causes
+}
+
+/// The names of some checks have a count, such as "3 assertions". Of those, the highest stays.
+fn checks(inputs: &[Input]) -> BTreeMap<String, usize> {
+    let all = inputs.iter().flat_map(|(_, report)| report.checks.clone());
+    let key = |(name, _): &(String, usize)| {
+        if name.starts_with("the exit code of") { name.clone() } else { shape(name.trim_end_matches('s')) }
+    };
+    let sums = grouped(all, key, |sum, (name, runs)| {
+        add(&mut sum.1, runs);
+        if (name.len(), &name) > (sum.0.len(), &sum.0) {
+            sum.0 = name;
+        }
+    });
+    sums.into_iter().collect()
+}
+
+/// Reports only count their behaviours, so this is the curve of the leading shard.
+fn behaviours(inputs: &[Input]) -> Vec<[usize; 2]> {
+    let all = inputs.iter().flat_map(|(_, report)| &report.behaviours);
+    let mut points: Vec<_> = all.map(|[run, total]| [run.saturating_mul(inputs.len()), *total]).collect();
+    points.sort_unstable();
+    points.dedup_by(|next, last| next[1] <= last[1]);
+    points
+}
+
+/// The warnings, the notes on saved failures, and the faults that no shard has tried.
+fn notes(inputs: &[Input]) -> Vec<String> {
+    let is_warning = |note: &str| note.starts_with("warning:");
+    let all = inputs.iter().flat_map(|(_, report)| &report.notes).map(|note| (note, 1));
+    let notes = grouped(
+        all,
+        |(note, _)| if is_warning(note) { shape(note) } else { (*note).clone() },
+        |sum, _| sum.1 += 1,
+    );
+    let is_kept = |(note, count): &(&String, usize)| {
+        is_warning(note)
+            || note.starts_with("saved failure")
+            || note.contains("sim-regressions/")
+            || (*count >= inputs.len() && note.starts_with("not tried"))
+    };
+    notes.into_iter().filter(is_kept).map(|(note, _)| note.clone()).collect()
+}
+
+/// One item for each key, in the order of the keys.
+fn grouped<T, K: Ord>(
+    items: impl Iterator<Item = T>,
+    key: impl Fn(&T) -> K,
+    absorb: impl Fn(&mut T, T),
+) -> Vec<T> {
+    let mut groups = BTreeMap::new();
+    for item in items {
+        match groups.entry(key(&item)) {
+            Entry::Vacant(entry) => _ = entry.insert(item),
+            Entry::Occupied(entry) => absorb(entry.into_mut(), item),
+        }
+    }
+    groups.into_values().collect()
+}
+
+fn shape(text: &str) -> String {
+    text.replace(char::is_numeric, "")
+}
+
+/// A file can have any number.
+const fn add(sum: &mut usize, count: usize) {
+    *sum = sum.saturating_add(count);
+}
