@@ -12,6 +12,7 @@ mod merge;
 mod replay;
 mod report;
 mod search;
+mod signals;
 mod terminal;
 mod up;
 mod variables;

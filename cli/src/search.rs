@@ -6,13 +6,13 @@ use std::sync::Mutex;
 
 use samestep_compose::Project;
 use samestep_sim::IterationControl;
-use samestep_sim::command::{Findings, Listener, Search, Verdict, new_seed};
+use samestep_sim::command::{Doubt, Findings, Listener, Search, Verdict, new_seed};
 
-use crate::Result;
 use crate::args::TestArgs;
 use crate::files::Files;
 use crate::report::{Report, Shard};
 use crate::terminal::{counted, note, print};
+use crate::{Result, signals};
 
 /// Returns the exit code.
 pub(crate) fn run(args: &TestArgs) -> Result<u8> {
@@ -26,9 +26,11 @@ pub(crate) fn run(args: &TestArgs) -> Result<u8> {
     }
     // A wrong path must not cost a search, and the pass of an earlier search must not outlive an error or a signal.
     report.write(&args.report)?;
+    signals::install()?;
     let files = files?;
     let mut directory = args.output.clone().unwrap_or_else(|| files.default_output());
     let project = files.load()?;
+    signals::defer();
     directory.extend(args.shard.map(|(number, _)| format!("shard-{number}")));
     let output = files.output(&project, directory)?;
 
@@ -58,11 +60,15 @@ pub(crate) fn run(args: &TestArgs) -> Result<u8> {
     };
     let findings = search.run(&output, phase_printer(), &|test| project.define(test))?;
 
-    let doubt =
-        if let Verdict::Inconclusive(doubt) = findings.verdict { Some(doubt.to_string()) } else { None };
+    let doubt = if let Verdict::Inconclusive(doubt) = findings.verdict {
+        Some(doubt)
+    } else {
+        signals::is_received().then_some(Doubt::Stopped)
+    };
+    let doubt = doubt.map(|doubt| doubt.to_string());
     let has_failed = findings.verdict == Verdict::Failed;
-    let search =
-        (findings.runs > 0 && findings.configuration != 0).then(|| search_id(&project, &findings, args.seed));
+    let search = (findings.runs > 0 && findings.configuration != 0)
+        .then(|| search_id(&project, &findings, args.seed.or(args.time.is_none().then_some(0))));
     report.shard = Some(Shard {
         search,
         doubt: doubt.clone(),
@@ -71,6 +77,7 @@ pub(crate) fn run(args: &TestArgs) -> Result<u8> {
     });
     let mut report = Report { project: project.name().to_owned(), replayer: output.replayer, ..report }
         .with_findings(findings);
+    report.notes.extend(doubt.iter().filter(|_| has_failed).cloned());
     report.judge(has_failed, doubt, args.strict);
     print(&report.text());
     report.write(&args.report)?;
@@ -94,12 +101,7 @@ fn phase_printer() -> Listener {
 
 /// A hash of all that the shards of one search have in common.
 fn search_id(project: &Project, findings: &Findings, seed: Option<u64>) -> String {
-    let shared = (
-        findings.configuration,
-        Vec::from_iter(findings.known.keys()),
-        project.images(),
-        seed,
-        env!("CARGO_PKG_VERSION"),
-    );
+    let shared =
+        (findings.configuration, findings.known.keys(), project.images(), seed, env!("CARGO_PKG_VERSION"));
     format!("{:08x}", crc32fast::hash(format!("{shared:?}").as_bytes()))
 }

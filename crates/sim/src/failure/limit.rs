@@ -17,7 +17,7 @@ static IS_STOP_REQUESTED: OnceLock<fn() -> bool> = OnceLock::new();
 impl Limit {
     pub(crate) fn is_reached(self) -> bool {
         self.deadline.is_some_and(|deadline| real_time() > deadline)
-            || (self.ends_at_stop && is_stop_requested())
+            || (is_stop_requested() && self.ends_at_stop)
     }
 }
 
