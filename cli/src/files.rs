@@ -2,13 +2,14 @@
 
 use std::fs;
 use std::path::{Path, PathBuf, absolute};
+use std::time::Duration;
 
 use samestep_compose::{Project, Selection};
 use samestep_sim::command::Output;
 use serde_json::{Value, json};
 
 use crate::Result;
-use crate::terminal::{note, word};
+use crate::terminal::{counted, note, word};
 use crate::variables;
 
 pub(crate) struct Files {
@@ -82,7 +83,11 @@ impl Files {
     /// Indented lines with the files and the roles. A variable or a parent directory may have chosen the files.
     pub(crate) fn overview(&self, project: &Project) -> Vec<String> {
         let files = format!("files: {}", texts(&self.selection.files).join(", "));
-        [files].into_iter().chain(project.overview()).map(|line| format!("  {line}")).collect()
+        let images = project.images().into_iter().map(|(name, (id, created))| {
+            let age = created.and_then(age).map(|age| format!(", built {age} ago"));
+            format!("image: {name} is {id}{}", age.unwrap_or_default())
+        });
+        [files].into_iter().chain(project.overview()).chain(images).map(|line| format!("  {line}")).collect()
     }
 
     /// The options of `docker compose` that select the project, each after a space.
@@ -138,6 +143,25 @@ pub(crate) fn hide_from_failure(failure: &Path, new: &Path) {
         hidden.push(new);
         let _read_only = fs::write(path, format!("{record:#}\n"));
     }
+}
+
+/// The time since a date of RFC 3339, in its largest unit.
+fn age(date: &str) -> Option<String> {
+    let (local, zone) = date.split_at_checked(19)?;
+    let then = humantime::parse_rfc3339_weak(local).ok()?;
+    let offset = |sign| {
+        let (hours, minutes) = zone.split_once(sign)?.1.split_once(':')?;
+        Some(Duration::from_secs(
+            60 * (60 * u64::from(hours.parse::<u8>().ok()?) + u64::from(minutes.parse::<u8>().ok()?)),
+        ))
+    };
+    let then = then + offset('-').unwrap_or_default() - offset('+').unwrap_or_default();
+    let minutes = usize::try_from(then.elapsed().unwrap_or_default().as_secs() / 60).ok()?;
+    Some(match minutes {
+        ..120 => counted(minutes, "minute"),
+        120..2880 => counted(minutes / 60, "hour"),
+        _ => counted(minutes / 1440, "day"),
+    })
 }
 
 fn record_paths(paths: &[PathBuf], failure: &Path) -> Result<Value> {
