@@ -50,8 +50,11 @@ impl CheckError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Violation {
-    /// The kind of violation.
+    /// The class of the violation.
     pub anomaly: Anomaly,
+    /// The start of the message, such as `confirmed adds are lost`. It has no ids or values, so it can group failures.
+    /// It is `None` for [`Anomaly::NotLinearizable`], whose message begins with a key.
+    pub kind: Option<&'static str>,
     /// The calls that show it.
     pub calls: Vec<CallId>,
     pub(crate) explanation: String,

@@ -68,10 +68,16 @@ pub(crate) fn anomalies<C: Checker>(checker: &C, script: &[Call<C::Operation, C:
     }
 }
 
-/// The message with which a script fails.
+/// The message with which a script fails. That of each violation must begin with its kind.
 #[track_caller]
 pub(crate) fn message<C: Checker>(checker: &C, script: &[Call<C::Operation, C::Outcome>]) -> String {
-    checker.check(&record(script)).unwrap_err().to_string()
+    let error = checker.check(&record(script)).unwrap_err();
+    if let CheckError::Violated(violations) = &error {
+        for violation in violations.iter().filter(|it| it.anomaly != Anomaly::NotLinearizable) {
+            assert_eq!(violation.kind, violation.to_string().split(':').next());
+        }
+    }
+    error.to_string()
 }
 
 pub(crate) fn is_violated<C: Checker>(checker: &C, script: &[Call<C::Operation, C::Outcome>]) -> bool {

@@ -1,7 +1,7 @@
 //! Gives each checker its lines of the history, and words the verdicts.
 
 use samestep_oracle::jepsen::ReadError;
-use samestep_oracle::{Anomaly, CheckError, Violation};
+use samestep_oracle::{CheckError, Violation};
 use samestep_provider_traits::simulator::HistoryLine;
 use samestep_sim::command::Defect;
 
@@ -113,10 +113,7 @@ impl Part {
 }
 
 fn defect_of(violation: &Violation) -> Defect {
-    let message = violation.to_string();
-    // Registers have only this anomaly, whose message begins with a key.
-    let kind = message.split_once(':').filter(|_| violation.anomaly != Anomaly::NotLinearizable);
-    defect(kind.map(|(kind, _)| kind), &message)
+    defect(violation.kind, &violation.to_string())
 }
 
 fn defect(kind: Option<&str>, message: &str) -> Defect {

@@ -172,7 +172,7 @@ impl<A: fmt::Debug> Balances<'_, A> {
     fn check(
         &self,
         anomaly: Anomaly,
-        phrase: &str,
+        phrase: &'static str,
         fault: impl Fn(&[(A, i64)]) -> Option<String>,
     ) -> Option<Violation> {
         let mut faults = self.reads.iter().filter_map(|read| Some((read.span, fault(read.balances)?)));
@@ -190,8 +190,7 @@ impl<A: fmt::Debug> Balances<'_, A> {
         } else {
             format!(", after {} transfers that are not shown", between.len())
         };
-        let summary =
-            format!("{phrase}: {count} of {}\nread {} has {description}{omitted}", self.reads.len(), bad.id);
-        Some(violation(self.recording, anomaly, summary, calls))
+        let summary = format!("{count} of {}\nread {} has {description}{omitted}", self.reads.len(), bad.id);
+        Some(violation(self.recording, anomaly, phrase, &summary, calls))
     }
 }

@@ -49,25 +49,26 @@ impl<'a, V: Ord + fmt::Debug> Finding<'a, V> {
         let listed: Vec<String> =
             self.values.iter().take(LISTED_VALUES_MAX).map(|value| Brief(value).to_string()).collect();
         let rest = if count > listed.len() { ", .." } else { "" };
-        let summary = format!("{}: {count}{total} ({}{rest})\n{sentence}", self.phrase, listed.join(", "));
-        Some(violation(recording, self.anomaly, summary, calls))
+        let summary = format!("{count}{total} ({}{rest})\n{sentence}", listed.join(", "));
+        Some(violation(recording, self.anomaly, self.phrase, &summary, calls))
     }
 }
 
-/// Returns a violation whose explanation is `summary` and one line per call.
+/// Returns a violation whose explanation is `kind`, `summary` and one line per call.
 pub(crate) fn violation<O: fmt::Debug, T: fmt::Debug>(
     recording: &Recording<O, T>,
     anomaly: Anomaly,
-    summary: String,
+    kind: &'static str,
+    summary: &str,
     mut calls: Vec<CallId>,
 ) -> Violation {
     calls.sort_unstable();
     calls.dedup();
-    let mut explanation = summary + ":";
+    let mut explanation = format!("{kind}: {summary}:");
     for id in &calls {
         write!(explanation, "\n  {}", recording.call(*id)).expect("a string accepts all text");
     }
-    Violation { anomaly, calls, explanation }
+    Violation { anomaly, kind: Some(kind), calls, explanation }
 }
 
 /// Fails with the first violation of each anomaly. Violations of the same anomaly must be adjacent.

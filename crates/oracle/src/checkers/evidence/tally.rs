@@ -43,7 +43,7 @@ impl Tally {
         total: usize,
     ) -> Option<Violation> {
         let (_, sentence, calls) = self.example?;
-        let summary = format!("{}: {} of {total}\n{sentence}", self.phrase, self.count);
-        Some(violation(recording, self.anomaly, summary, calls))
+        let summary = format!("{} of {total}\n{sentence}", self.count);
+        Some(violation(recording, self.anomaly, self.phrase, &summary, calls))
     }
 }

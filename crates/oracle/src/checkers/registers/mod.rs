@@ -134,7 +134,7 @@ fn violation<K: fmt::Debug, V: PartialEq + fmt::Debug>(
     }
     lines.extend(omitted_write(calls, example));
     let calls = example.calls.iter().map(|shown| calls[shown.index].id).collect();
-    Violation { anomaly: Anomaly::NotLinearizable, calls, explanation: lines.join("\n") }
+    Violation { anomaly: Anomaly::NotLinearizable, kind: None, calls, explanation: lines.join("\n") }
 }
 
 /// Names the last write of the value that the culprit read, unless the example has it.

@@ -66,15 +66,17 @@ impl<'a> Report<'a> {
         steps: &BTreeSet<usize>,
         reason: Vec<String>,
     ) {
+        let (kind, meaning) = headline(anomaly);
         let mut lines = vec![match anomaly {
-            Anomaly::Lost => headline(anomaly).to_owned(),
-            _ => format!("{}, which {} forbids", headline(anomaly), self.isolation),
+            Anomaly::Lost => format!("{kind}: {meaning}"),
+            _ => format!("{kind}: {meaning}, which {} forbids", self.isolation),
         }];
         lines.extend(transactions.iter().map(|&transaction| self.transaction(transaction, steps)));
         lines.extend(reason);
         let calls =
             transactions.iter().map(|&transaction| self.history.transactions[transaction].id).collect();
-        self.violations.insert(anomaly, Violation { anomaly, calls, explanation: lines.join("\n  ") });
+        self.violations
+            .insert(anomaly, Violation { anomaly, kind: Some(kind), calls, explanation: lines.join("\n  ") });
     }
 
     fn reason(&self, edge: &Edge) -> String {
@@ -145,37 +147,41 @@ impl<'a> Report<'a> {
 }
 
 /// The name of an anomaly and its meaning. Failures are grouped by this line, so it has no ids or values.
-fn headline(anomaly: Anomaly) -> &'static str {
+fn headline(anomaly: Anomaly) -> (&'static str, &'static str) {
     match anomaly {
-        Anomaly::Lost => "lost append: the last read of a key lacks a confirmed append",
-        Anomaly::Invented => "invented value: a list has a value that was never appended to it",
-        Anomaly::Duplicated => "duplicated value: a list has one append twice",
-        Anomaly::Reordered => "reordered appends: a list has the appends of one transaction out of order",
-        Anomaly::Divergent => "divergent reads: two reads of a key disagree on the order of its appends",
-        Anomaly::Internal => "internal inconsistency: a read contradicts another step of its transaction",
-        Anomaly::G0 => "G0 (write cycle): transactions append in contradictory orders",
-        Anomaly::G1a => "G1a (aborted read): a transaction reads an append of a refused one",
+        Anomaly::Lost => ("lost append", "the last read of a key lacks a confirmed append"),
+        Anomaly::Invented => ("invented value", "a list has a value that was never appended to it"),
+        Anomaly::Duplicated => ("duplicated value", "a list has one append twice"),
+        Anomaly::Reordered => ("reordered appends", "a list has the appends of one transaction out of order"),
+        Anomaly::Divergent => ("divergent reads", "two reads of a key disagree on the order of its appends"),
+        Anomaly::Internal => ("internal inconsistency", "a read contradicts another step of its transaction"),
+        Anomaly::G0 => ("G0 (write cycle)", "transactions append in contradictory orders"),
+        Anomaly::G1a => ("G1a (aborted read)", "a transaction reads an append of a refused one"),
         Anomaly::G1b => {
-            "G1b (intermediate read): a transaction reads only some of another's appends to a key"
+            ("G1b (intermediate read)", "a transaction reads only some of another's appends to a key")
         }
-        Anomaly::G1c => "G1c (circular information flow): transactions each depend on the other's appends",
+        Anomaly::G1c => {
+            ("G1c (circular information flow)", "transactions each depend on the other's appends")
+        }
         Anomaly::GSingle => {
-            "G-single (read skew or lost update): a transaction misses an append of one it depends on"
+            ("G-single (read skew or lost update)", "a transaction misses an append of one it depends on")
         }
         Anomaly::GNonadjacent => {
-            "G-nonadjacent (such as a long fork): transactions see appends in contradictory orders"
+            ("G-nonadjacent (such as a long fork)", "transactions see appends in contradictory orders")
         }
-        Anomaly::G2 => "G2 (write skew): transactions miss each other's appends and fit no serial order",
-        Anomaly::G0Realtime => "G0-realtime: an append is ordered before one that was already confirmed",
+        Anomaly::G2 => ("G2 (write skew)", "transactions miss each other's appends and fit no serial order"),
+        Anomaly::G0Realtime => ("G0-realtime", "an append is ordered before one that was already confirmed"),
         Anomaly::G1cRealtime => {
-            "G1c-realtime: a transaction depends on one that began after its confirmation"
+            ("G1c-realtime", "a transaction depends on one that began after its confirmation")
         }
-        Anomaly::GSingleRealtime => "G-single-realtime (stale read): a transaction misses an earlier append",
+        Anomaly::GSingleRealtime => {
+            ("G-single-realtime (stale read)", "a transaction misses an earlier append")
+        }
         Anomaly::GNonadjacentRealtime => {
-            "G-nonadjacent-realtime: transactions see appends in orders that contradict real time"
+            ("G-nonadjacent-realtime", "transactions see appends in orders that contradict real time")
         }
         Anomaly::G2Realtime => {
-            "G2-realtime: transactions miss appends and fit no serial order that respects real time"
+            ("G2-realtime", "transactions miss appends and fit no serial order that respects real time")
         }
         _ => unreachable!("{anomaly:?} is not an anomaly of transactions"),
     }
