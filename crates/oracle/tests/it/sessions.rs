@@ -24,6 +24,13 @@ fn swap(session: u64, value: u64, outcome: RegisterOutcome<u64>) -> Call {
     Call::done((session, 0, RegisterOperation::CompareAndSet { expected: None, new: Some(value) }), outcome)
 }
 
+/// A compare-and-set that succeeds. The value 0 is the empty register.
+fn replace(session: u64, expected: u64, new: u64) -> Call {
+    let operation =
+        RegisterOperation::CompareAndSet { expected: (expected > 0).then_some(expected), new: Some(new) };
+    Call::done((session, 0, operation), RegisterOutcome::Done)
+}
+
 fn at_key(key: u64, mut call: Call) -> Call {
     call.operation.1 = key;
     call
@@ -76,6 +83,59 @@ fn named_cases_have_their_anomalies() {
         ("refused write", &[write(0, 1).refused(), read(0, 1)], &[Invented]),
         ("gravest first", &[read(1, 1), write(0, 1), read(0, 0)], &[Invented, Stale]),
     ];
+    assert_anomalies(cases);
+}
+
+#[test]
+fn a_repeated_value_is_stale_if_all_its_writes_are_too_old() {
+    let unknown = |value| write(1, value).unknown();
+    assert_anomalies(&[
+        ("written twice", &[write(0, 1), write(0, 1), read(0, 1)], &[]),
+        ("written again", &[write(0, 1), write(0, 2), write(1, 1), read(0, 1)], &[]),
+        ("all are older", &[write(0, 1), write(0, 1), write(0, 2), read(0, 1)], &[Stale]),
+        ("written again too late", &[write(0, 1), write(0, 2), read(0, 1), write(1, 1)], &[Stale]),
+        ("back to empty", &[unknown(1), unknown(1), read(0, 1), read(0, 0)], &[Stale]),
+        ("all are newer", &[write(1, 1), unknown(2), unknown(2), read(0, 2), read(0, 1)], &[Stale]),
+        ("back and forth", &[unknown(2), unknown(2), write(0, 1), read(0, 2), read(0, 1)], &[Stale]),
+        (
+            "late twice",
+            &[unknown(1), write(0, 1), write(0, 2), read(0, 1), write(0, 3), read(0, 1)],
+            &[Stale],
+        ),
+    ]);
+}
+
+#[test]
+fn a_compare_and_set_needs_its_expected_value_on_the_primary() {
+    assert_anomalies(&[
+        (
+            "a chain",
+            &[replace(0, 0, 1), replace(1, 1, 2), replace(0, 2, 1), replace(0, 1, 3), read(0, 3)],
+            &[],
+        ),
+        ("an unknown write", &[write(1, 1).unknown(), write(0, 2), replace(0, 1, 3), read(0, 3)], &[]),
+        ("an unknown swap", &[write(0, 1), replace(0, 7, 2).unknown(), read(0, 1)], &[]),
+        ("no change", &[write(0, 1), replace(0, 1, 1), replace(0, 1, 2), read(0, 2)], &[]),
+        ("never written", &[replace(0, 7, 1), read(0, 1)], &[Invented]),
+        ("its own value", &[replace(0, 1, 1)], &[Invented]),
+        ("not empty", &[write(0, 1), replace(0, 0, 2)], &[Stale]),
+        ("overwritten by another", &[write(0, 1), write(1, 2), replace(0, 1, 3)], &[Stale]),
+        ("two winners", &[write(0, 1), replace(0, 1, 2).overlapping(1), replace(1, 1, 3)], &[Stale]),
+    ]);
+}
+
+/// A scan of a value's writes for each read would take billions of steps.
+#[test]
+fn a_long_history_of_two_values_is_judged() {
+    let round = [write(0, 1), read(1, 1), replace(0, 1, 2), read(1, 2)];
+    let mut script: Vec<Call> = round.into_iter().cycle().take(200_000).collect();
+    script.push(read(1, 1));
+    let message = check(&script).unwrap_err().to_string();
+    assert!(message.starts_with("reads go back within a session: 1 of 100001\n#200000 "), "{message}");
+}
+
+#[track_caller]
+fn assert_anomalies(cases: &[(&str, &[Call], &[Anomaly])]) {
     for (name, script, expected) in cases {
         let result = check(script).map_err(|error| error.anomalies());
         assert_eq!(result, if expected.is_empty() { Ok(()) } else { Err(expected.to_vec()) }, "{name}");
@@ -104,7 +164,13 @@ fn messages_name_the_cause_and_the_calls() {
              #2 client 1: (0, Read) -> Value(None)",
         ),
         (&[write(0, 1), read(1, 0), read(1, 1), read(2, 1)], NO_EVIDENCE),
-        (&[write(0, 1), write(0, 1), read(0, 1)], NO_EVIDENCE),
+        (
+            &[write(0, 1), replace(1, 0, 2)],
+            "compare-and-sets succeed on outdated values: 1 of 1\n\
+             #1 expects an older value than #0 wrote:\n  \
+             #0 client 0: (0, Write(Some(1))) -> Done\n  \
+             #1 client 1: (0, CompareAndSet { expected: None, new: Some(2) }) -> Done",
+        ),
         (
             &[write(0, 1).overlapping(1), read(0, 0)],
             "call #1 cannot be checked: it overlaps call #0 of its session; give concurrent calls different sessions",
@@ -157,6 +223,11 @@ fn step((log, seen): &State, call: &Call) -> Vec<State> {
         (RegisterOperation::Write(Some(value)), _) => {
             vec![([&log[..], &[*value]].concat(), seeing(log.len() + 1))]
         }
+        (RegisterOperation::CompareAndSet { expected, new: Some(value) }, _)
+            if log.last() == expected.as_ref() =>
+        {
+            vec![([&log[..], &[*value]].concat(), seeing(log.len() + 1))]
+        }
         (_, Answer::Done(RegisterOutcome::Value(value))) => (seen[session]..=log.len())
             .filter(|length| log[..*length].last() == value.as_ref())
             .map(|length| (log.clone(), seeing(length)))
@@ -179,6 +250,30 @@ fn any_dispute() -> impl Strategy<Value = Vec<Call>> {
     })
 }
 
+/// Up to ten calls that repeat three values. Most reads and compare-and-sets have one of the last values written.
+fn any_repetition() -> impl Strategy<Value = Vec<Call>> {
+    let age = prop_oneof![6 => Just(0), 3 => 1..3_usize, 1 => 3..6_usize];
+    let call = (0..3_u64, 0..6, 1..4_u64, age).prop_map(|draw| script::Call::done(draw, ()));
+    prop::collection::vec(any_call(call), 2..11).prop_map(|draws| {
+        let mut written = vec![0];
+        let mut script = Vec::new();
+        for (index, draw) in draws.iter().enumerate() {
+            let (session, kind, value, age) = draw.operation;
+            let old = written.iter().rev().nth(age).copied().unwrap_or(value);
+            let call = match kind {
+                0 | 1 => write(session, value),
+                2 if old != value => replace(session, old, value),
+                _ => read(session, old),
+            };
+            written.extend((call.operation.2 != RegisterOperation::Read).then_some(value));
+            let next = draws[index + 1..].iter().position(|other| other.operation.0 == session);
+            let call = call.overlapping(draw.overlap.min(next.unwrap_or(usize::MAX)));
+            script.push(if draw.is_done() { call } else { call.unknown() });
+        }
+        script
+    })
+}
+
 proptest! {
     #![proptest_config(config(3000))]
 
@@ -194,7 +289,15 @@ proptest! {
     }
 
     #[test]
-    fn retries_cause_no_false_alarm(script in any_script(true)) {
+    fn the_verdict_on_repeated_values_is_exact_if_the_order_of_writes_is_known(mut script in any_repetition()) {
+        for call in script.iter_mut().filter(|call| call.operation.2 != RegisterOperation::Read) {
+            *call = Call::done(call.operation.clone(), RegisterOutcome::Done);
+        }
+        prop_assert_eq!(matches!(check(&script), Err(CheckError::Violated(_))), !is_valid(&script));
+    }
+
+    #[test]
+    fn repeated_values_cause_no_false_alarm(script in prop_oneof![any_script(true), any_repetition()]) {
         let is_accepted = matches!(check(&script), Ok(()) | Err(CheckError::Incomplete { .. }));
         prop_assert!(is_accepted || !is_valid(&script));
     }

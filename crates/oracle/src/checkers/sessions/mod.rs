@@ -2,6 +2,7 @@
 
 mod check;
 mod order;
+mod swaps;
 mod versions;
 
 use std::fmt;
@@ -17,16 +18,19 @@ use crate::specification::{RegisterOperation, RegisterOutcome};
 /// | [`Anomaly`](crate::Anomaly), the gravest first | Meaning |
 /// |---|---|
 /// | `Invented` | A read has a value whose write is missing, was refused, or began after the read. |
-/// | `Stale` | A read has an older value of a key than its client has written or read before. |
+/// | `Stale` | A read has an older value of a key than its client has written or read before. Or a compare-and-set succeeds on a value that any client had replaced. |
 /// | `Divergent` | Sessions see the writes to a key in contradictory orders, as with two primaries. |
 ///
 /// Each client is a session, and each key is a register that is empty at first. The writes to a key must take effect in
 /// an order that respects real time, as on one primary. A read may miss any number of other sessions' writes.
 /// Each key is checked alone, so this is weaker than causal consistency.
 ///
-/// A write with an unknown outcome may take effect at any later time, or never. A compare-and-set counts as a write,
-/// unless it has a mismatch. If several calls write one value to a key, as retries do, a read of that value shows
-/// nothing about the order.
+/// A write with an unknown outcome may take effect at any later time, or never. A compare-and-set that succeeds is a
+/// read of its expected value on the primary, and then a write. One with a mismatch shows nothing.
+///
+/// If several calls write one value to a key, a read of it is stale if each write that could explain it is too old. The
+/// checker does not search through the orders of concurrent or unknown writes. So it can miss a violation among those, if
+/// they repeat a value or are compare-and-sets.
 ///
 /// A session must read a key after its own confirmed write, or after a read of a value; otherwise the result is
 /// [`CheckError::Incomplete`]. The result is [`CheckError::Malformed`] if a call writes `None`, or if two confirmed calls of
