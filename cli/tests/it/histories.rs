@@ -47,7 +47,7 @@ fn each_option_changes_the_verdict() {
         ("log", "allow_stale_reads", &format!("{APPEND}{ONE}")),
         ("bank=0", "allow_negative_balances", TRANSFER),
         ("snapshot", "require_durability", LISTS),
-        ("queue", "forbid_duplicates", "call 0 enqueue 1; call 0 ack 1; call 0 dequeue null 1"),
+        ("queue", "forbid_duplicates", "call 0 enqueue 1; call 0 dequeue null 1; call 0 ack 1; call 0 dequeue null 1"),
     ] {
         let is_lenient = option.starts_with("allow");
         let with = |value| recording(&format!("checker: {{type: {name}, {option}: {value}}}"), script);
@@ -60,8 +60,9 @@ fn each_option_changes_the_verdict() {
 fn each_part_has_its_checker_and_its_file() {
     const PARTS: &str = "checkers: {jobs: queue, ../ids: set}";
     const JOBS: &str = r#"MORE=',"part":"jobs"'; call 0 enqueue 1;"#;
+    const DONE: &str = "call 0 dequeue null 1; call 0 ack 1";
     const IDS: &str = r#"MORE=',"part":"../ids"'; call 0 add 1;"#;
-    let project = require!(recording(PARTS, &format!("{JOBS} call 0 ack 1; {IDS} call 0 read null [1]")));
+    let project = require!(recording(PARTS, &format!("{JOBS} {DONE}; {IDS} call 0 read null [1]")));
     project.expect(TEST, 0, "set for ../ids, queue for jobs");
 
     // The set lacks its final read too.
@@ -70,7 +71,7 @@ fn each_part_has_its_checker_and_its_file() {
     assert_eq!(events(&project, "history-jobs.jsonl").len(), 4);
     assert!(project.read("sim-failures/1/.written-files").contains("history-.._ids_"));
 
-    require!(recording(PARTS, &format!("{JOBS} call 0 ack 1"))).expect(TEST, 1, r#"with "part": "../ids""#);
+    require!(recording(PARTS, &format!("{JOBS} {DONE}"))).expect(TEST, 1, r#"with "part": "../ids""#);
     let project = require!(recording(PARTS, &format!(r#"{JOBS} MORE=',"part":"job"'; call 0 ack 1"#)));
     project.expect(TEST, 1, r#"`part` is one of ["../ids", "jobs"]"#);
     assert_eq!(events(&project, "history.jsonl")[0]["part"], "job");

@@ -81,6 +81,8 @@ pub enum Anomaly {
     /// In a session, a read has an older value than an earlier call. Under a lease, a write has an outdated token.
     Stale,
     /// A read has a value that no call wrote, or that only a refused call wrote.
+    ///
+    /// In a queue, this includes an ack without a delivery. Under a lease, a write has a token without a grant.
     Invented,
     /// A value that was written once is present twice, or a token is granted twice.
     Duplicated,

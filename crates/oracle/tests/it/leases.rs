@@ -1,7 +1,7 @@
 //! The checker of leases.
 
 use proptest::prelude::*;
-use samestep_oracle::Anomaly::{Duplicated, Reordered, Stale};
+use samestep_oracle::Anomaly::{Duplicated, Invented, Reordered, Stale};
 use samestep_oracle::{Anomaly, Answer, LeaseOperation, LeaseOutcome, Leases};
 
 use crate::script::{self, anomalies, any_call, config, is_linearizable, is_violated, message};
@@ -42,6 +42,11 @@ fn named_cases_have_their_anomalies() {
             &[grant(1), write(1), grant(2), write(2), of_lease(1, grant(1)), of_lease(1, write(1))],
             &[],
         ),
+        ("an unknown grant", &[grant(1), write(1), grant(2), grant(0).unknown(), write(7)], &[]),
+        ("never granted", &[grant(1), write(0), grant(2), write(0)], &[Invented]),
+        ("a refused grant", &[grant(1).refused(), write(1)], &[Invented]),
+        ("before its grant", &[write(1), grant(1).unknown(), grant(1)], &[Invented]),
+        ("a token of another lease", &[grant(1), grant(1).unknown(), of_lease(1, write(1))], &[Invented]),
         ("not fenced", &[grant(1), grant(2), write(2), write(1)], &[Stale]),
         ("one token twice", &[grant(1).overlapping(1), grant(1)], &[Duplicated]),
         ("one token for two holders", &[grant_to(first, 1), grant_to(second, 1)], &[Duplicated]),
@@ -68,6 +73,12 @@ fn messages_name_the_cause_and_the_calls() {
                                and writes";
     let cases: &[(&[Call], &str)] = &[
         (
+            &[grant(1), write(0)],
+            "writes have a token that was not granted: 1 of 1\n\
+             #1 wrote with token 0, which no acquire of this lease got:\n  \
+             #1 client 1: Write { lease: 0, token: 0 } -> Written",
+        ),
+        (
             &[grant(1), write(1), grant(2), write(2), write(2), write(1)],
             "writes with an outdated token are accepted: 1 of 4\n\
              #5 wrote with token 1, but began after #3 wrote with token 2:\n  \
@@ -93,7 +104,7 @@ fn messages_name_the_cause_and_the_calls() {
     }
 }
 
-/// Up to seven calls to two leases. The tokens tend to rise.
+/// Up to seven calls to two leases. The tokens tend to rise, and most writes have that of an earlier grant.
 pub(crate) fn any_script() -> impl Strategy<Value = Vec<Call>> {
     let holder = prop_oneof![1 => Just(None), 3 => Just(Some(1)), 1 => Just(Some(2))];
     let call = prop_oneof![
@@ -103,11 +114,14 @@ pub(crate) fn any_script() -> impl Strategy<Value = Vec<Call>> {
     let call =
         (call, prop::bool::weighted(0.15)).prop_map(|(call, is_other)| of_lease(is_other.into(), call));
     prop::collection::vec(any_call(call), 2..8).prop_map(|mut script| {
+        let mut granted = Vec::new();
         for (index, call) in (0..).zip(&mut script) {
-            if let (LeaseOperation::Write { token, .. }, _)
-            | (_, Answer::Done(LeaseOutcome::Granted(token))) = (&mut call.operation, &mut call.answer)
-            {
+            if let Answer::Done(LeaseOutcome::Granted(token)) = &mut call.answer {
                 *token += index / 2;
+                granted.push(*token);
+            } else if let LeaseOperation::Write { token, .. } = &mut call.operation {
+                let earlier = granted.iter().rev().cycle().take(3).nth(usize::try_from(*token).unwrap());
+                *token = earlier.copied().unwrap_or(*token + index / 2);
             }
         }
         script
@@ -138,13 +152,29 @@ fn step(name: u64, state: State, call: &Call) -> Option<State> {
     }
 }
 
+/// A resource that accepts any token that was issued. `issued` has one bit for each.
+fn issue(name: u64, issued: u64, call: &Call) -> Option<u64> {
+    match (&call.operation, &call.answer) {
+        (LeaseOperation::Acquire { lease, .. } | LeaseOperation::Write { lease, .. }, _)
+            if *lease != name =>
+        {
+            Some(issued)
+        }
+        (LeaseOperation::Write { token, .. }, _) => (issued & (1 << token) != 0).then_some(issued),
+        (_, Answer::Done(LeaseOutcome::Granted(token))) => Some(issued | (1 << token)),
+        _ => Some(u64::MAX),
+    }
+}
+
 proptest! {
     #![proptest_config(config(3000))]
 
     #[test]
-    fn finds_a_violation_exactly_if_a_lease_is_not_linearizable(script in any_script()) {
+    fn finds_a_violation_exactly_if_a_lease_is_not_linearizable_or_a_token_is_not_issued(script in any_script()) {
         let is_valid =
             (0..2).all(|name| is_linearizable(&script, &[], |state, call| Vec::from_iter(step(name, *state, call))));
-        prop_assert_eq!(is_violated(&Leases::new(), &script), !is_valid);
+        let is_issued =
+            (0..2).all(|name| is_linearizable(&script, &[], |issued, call| Vec::from_iter(issue(name, *issued, call))));
+        prop_assert_eq!(is_violated(&Leases::new(), &script), !(is_valid && is_issued));
     }
 }

@@ -46,6 +46,12 @@ fn named_cases_have_their_anomalies() {
         ("never enqueued", &[enqueue(1), drain(&[1, 2])], &[Invented]),
         ("refused enqueue", &[enqueue(1).refused(), dequeue(1)], &[Invented]),
         ("before its enqueue", &[dequeue(1), enqueue(1), ack(1)], &[Invented]),
+        ("ack after an unknown delivery", &[enqueue(1), dequeue(None).unknown(), ack(1)], &[]),
+        ("ack after a drain", &[enqueue(1), drain(&[1]), ack(1)], &[]),
+        ("ack during its delivery", &[enqueue(1), dequeue(1).overlapping(1), ack(1)], &[]),
+        ("ack without a delivery", &[enqueue(1), dequeue(1).refused(), ack(1)], &[Invented]),
+        ("ack before its delivery", &[enqueue(1), ack(1), dequeue(1).unknown(), dequeue(1)], &[Invented]),
+        ("unknown ack without a delivery", &[enqueue(1), ack(1).unknown(), drain(&[])], &[Lost]),
         ("gravest first", &[enqueue(1), ack(2), drain(&[])], &[Lost, Invented]),
     ];
     for (name, script, expected) in cases {
@@ -71,6 +77,12 @@ fn an_option_forbids_duplicates_but_no_redelivery() {
 #[test]
 fn messages_name_the_cause_and_the_calls() {
     let cases: &[(&[Call], &str)] = &[
+        (
+            &[enqueue(1), ack(1)],
+            "elements have an ack but no delivery: 1 (1)\n\
+             1 is in ack #1, but no dequeue or drain had returned it:\n  \
+             #1 client 1: Ack(1) -> Changed",
+        ),
         (
             &[enqueue(1), enqueue(2), enqueue(3), dequeue(1), drain(&[3])],
             "confirmed enqueues are lost: 2 of 3 (1, 2)\n\
@@ -109,7 +121,7 @@ pub(crate) fn any_script() -> impl Strategy<Value = Vec<Call>> {
     let call = prop_oneof![
         2 => element().prop_map(enqueue),
         3 => prop::option::weighted(0.9, element()).prop_map(dequeue),
-        1 => element().prop_map(ack),
+        2 => element().prop_map(ack),
         2 => Just(drain(&[])),
         1 => prop::collection::vec(element(), 1..3).prop_map(|elements| drain(&elements)),
     ];
@@ -163,6 +175,18 @@ fn step(element: u64, forbids: bool, state: State, call: &script::Call<Step, Que
     }
 }
 
+/// Whether a consumer may have the element after `call`. Returns `None` for an ack of an element that none has.
+fn deliver(element: u64, is_delivered: bool, call: &script::Call<Step, QueueOutcome>) -> Option<bool> {
+    let Step::Call { operation, .. } = &call.operation else { return Some(is_delivered) };
+    match (operation, &call.answer) {
+        (QueueOperation::Ack(it), _) if *it == element => is_delivered.then_some(true),
+        (QueueOperation::Dequeue | QueueOperation::Drain, Answer::Unknown) => Some(true),
+        (_, Answer::Done(QueueOutcome::Delivered(it))) if *it == Some(element) => Some(true),
+        (_, Answer::Done(QueueOutcome::Drained(all))) if all.contains(&element) => Some(true),
+        _ => Some(is_delivered),
+    }
+}
+
 /// Whether some order of the calls is legal for each element alone.
 fn is_valid(script: &[Call], forbids_duplicates: bool) -> bool {
     let last_drain =
@@ -174,8 +198,12 @@ fn is_valid(script: &[Call], forbids_duplicates: bool) -> bool {
     });
     let steps: Vec<_> = steps.chain([script::Call::done(Step::End, QueueOutcome::Changed)]).collect();
     (0..2).all(|element| {
-        is_linearizable(&steps, &[], |state, call| {
-            Vec::from_iter(step(element, forbids_duplicates, *state, call))
+        is_linearizable(&steps, &[], |&(state, is_delivered), call| {
+            Vec::from_iter(step(element, forbids_duplicates, state, call).zip(deliver(
+                element,
+                is_delivered,
+                call,
+            )))
         })
     })
 }

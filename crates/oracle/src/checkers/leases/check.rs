@@ -6,13 +6,14 @@ use std::fmt;
 use super::{LeaseOperation, LeaseOutcome};
 use crate::checkers::error::{Anomaly, CheckError};
 use crate::checkers::evidence::{Span, Tally, require_change, verdict, wrong_outcome};
-use crate::history::CallId;
 use crate::recording::{Answer, Recording};
 
 /// The confirmed calls to one lease, in the order of their invocations.
 struct Lease<'a, N> {
     grants: Vec<Use<'a, N>>,
     writes: Vec<Use<'a, N>>,
+    /// The first acquisition with an unknown outcome. It may have got any token.
+    unknown: Option<Span>,
 }
 
 /// A call with a token.
@@ -29,8 +30,9 @@ pub(super) fn check<N: Ord + fmt::Debug>(
     let mut stale = Tally::new(Anomaly::Stale, "writes with an outdated token are accepted");
     let mut duplicated = Tally::new(Anomaly::Duplicated, "grants repeat a token");
     let mut reordered = Tally::new(Anomaly::Reordered, "the tokens of grants go back");
+    let mut invented = Tally::new(Anomaly::Invented, "writes have a token that was not granted");
     let mut has_evidence = false;
-    for Lease { grants, writes } in leases.values_mut() {
+    for Lease { grants, writes, unknown } in leases.values_mut() {
         has_evidence |= has_sequence(grants) && has_sequence(writes);
         for_each_descent(grants, |higher, grant| {
             let (id, token) = (higher.span.id, higher.token);
@@ -39,14 +41,15 @@ pub(super) fn check<N: Ord + fmt::Debug>(
         });
         grants.sort_by_key(|grant| grant.token);
         find_duplicates(grants, &mut duplicated);
+        find_inventions(grants, writes, *unknown, &mut invented);
         for_each_descent(writes, |higher, write| {
             let (id, token) = (higher.span.id, higher.token);
-            let calls = [grant_of(grants, write.token), grant_of(grants, token), Some(id)];
+            let calls = [grant_of(grants, write.token), grant_of(grants, token), Some(higher.span)];
             let predicate = format_args!(
                 "wrote with token {}, but began after {id} wrote with token {token}",
                 write.token
             );
-            stale.add(write.span.id, calls.into_iter().flatten(), predicate);
+            stale.add(write.span.id, calls.into_iter().flatten().map(|call| call.id), predicate);
         });
     }
     let grants = || leases.values().flat_map(|lease| &lease.grants).map(|grant| grant.span);
@@ -55,6 +58,7 @@ pub(super) fn check<N: Ord + fmt::Debug>(
         stale.explain(recording, writes().count()),
         duplicated.explain(recording, grants().count()),
         reordered.explain(recording, grants().count()),
+        invented.explain(recording, writes().count()),
     ])?;
     require_change(recording, "acquire", grants())?;
     require_change(recording, "write", writes())?;
@@ -67,10 +71,13 @@ fn leases<N: Ord + fmt::Debug>(
     recording: &Recording<LeaseOperation<N>, LeaseOutcome>,
 ) -> Result<BTreeMap<&N, Lease<'_, N>>, CheckError> {
     let mut leases = BTreeMap::new();
-    let new = || Lease { grants: Vec::new(), writes: Vec::new() };
+    let new = || Lease { grants: Vec::new(), writes: Vec::new(), unknown: None };
     for call in recording.calls() {
-        let Answer::Done(outcome) = &call.answer else { continue };
         let span = Span::of(call);
+        if let (LeaseOperation::Acquire { lease, .. }, Answer::Unknown) = (&call.operation, &call.answer) {
+            leases.entry(lease).or_insert_with(new).unknown.get_or_insert(span);
+        }
+        let Answer::Done(outcome) = &call.answer else { continue };
         match (&call.operation, *outcome) {
             (LeaseOperation::Acquire { lease, holder }, LeaseOutcome::Granted(token)) => {
                 leases.entry(lease).or_insert_with(new).grants.push(Use {
@@ -127,8 +134,29 @@ fn find_duplicates<N: Eq>(grants: &[Use<'_, N>], duplicated: &mut Tally) {
     }
 }
 
+/// Finds each write that ended before any call began that may have got its token. `grants` are sorted by token.
+fn find_inventions<N>(
+    grants: &[Use<'_, N>],
+    writes: &[Use<'_, N>],
+    unknown: Option<Span>,
+    invented: &mut Tally,
+) {
+    for write in writes {
+        let grant = grant_of(grants, write.token);
+        if grant.into_iter().chain(unknown).all(|source| write.span.precedes(source)) {
+            let cause = if grant.is_some() {
+                "but ended before its acquire began"
+            } else {
+                "which no acquire of this lease got"
+            };
+            let predicate = format_args!("wrote with token {}, {cause}", write.token);
+            invented.add(write.span.id, grant.map(|grant| grant.id), predicate);
+        }
+    }
+}
+
 /// The first grant of `token`. `grants` are sorted by token.
-fn grant_of<N>(grants: &[Use<'_, N>], token: u64) -> Option<CallId> {
+fn grant_of<N>(grants: &[Use<'_, N>], token: u64) -> Option<Span> {
     let grant = grants.get(grants.partition_point(|grant| grant.token < token))?;
-    (grant.token == token).then_some(grant.span.id)
+    (grant.token == token).then_some(grant.span)
 }

@@ -16,9 +16,10 @@ use crate::recording::Recording;
 /// | `Stale` | A write is confirmed, although a write with a higher token was confirmed before it began. |
 /// | `Duplicated` | Two grants have one token, and do not name the same holder. |
 /// | `Reordered` | A grant has a lower token than one that was confirmed before it began. |
+/// | `Invented` | A write is confirmed before any acquisition began that may have got its token. |
 ///
 /// A lease may expire at any time, so two clients may both believe that they hold it. An old token may write until a newer
-/// one has written. Each lease is checked alone, and only by its confirmed calls.
+/// one has written. Each lease is checked alone. An acquisition with an unknown outcome may have got any token.
 ///
 /// One lease needs a grant after a grant, and a write after a write; otherwise the result is [`CheckError::Incomplete`].
 /// The time is O(n log n) for n calls.

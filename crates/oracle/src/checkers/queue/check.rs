@@ -33,6 +33,7 @@ struct Findings<'a, E> {
     lost_confirmed: Finding<'a, E>,
     lost_delivered: Finding<'a, E>,
     invented: Finding<'a, E>,
+    undelivered: Finding<'a, E>,
     duplicated: Finding<'a, E>,
     /// The confirmed enqueues whose loss no drain could have shown.
     uncovered: Vec<CallId>,
@@ -47,6 +48,11 @@ pub(super) fn check<E: Clone + Ord + fmt::Debug>(
     let drains = recording.calls().iter().filter(|call| matches!(call.operation, QueueOperation::Drain));
     let drains: Vec<Span> = drains.filter(|call| call.answer != Answer::Refused).map(Span::of).collect();
     let last_drain = drains.iter().copied().rfind(|drain| drain.is_confirmed());
+    // The first call that may have delivered any element.
+    let mut unknown = recording.calls().iter().filter(|call| call.answer == Answer::Unknown);
+    let unknown_delivery = unknown
+        .find(|call| matches!(call.operation, QueueOperation::Dequeue | QueueOperation::Drain))
+        .map(Span::of);
 
     let mut findings = Findings::new();
     let (mut offered, mut confirmed) = (0, 0);
@@ -54,7 +60,13 @@ pub(super) fn check<E: Clone + Ord + fmt::Debug>(
         offered += usize::from(spans(group, &[Role::Offered]).next().is_some());
         confirmed += usize::from(first_confirmed(group, &[Role::Offered]).is_some());
         findings.find_invention(group);
-        findings.find_loss(group, last_drain);
+        let deliveries = spans(group, &[Role::Delivered, Role::Drained]).chain(unknown_delivery);
+        let first_delivery = deliveries.min_by_key(|delivery| delivery.begin);
+        findings.find_early_ack(group, first_delivery);
+        // Without a delivery, an unknown ack cannot have had an effect.
+        if !spans(group, &[Role::Acked]).any(|ack| ack.is_confirmed() || first_delivery.is_some()) {
+            findings.find_loss(group, last_drain);
+        }
         if forbids_duplicates {
             findings.find_duplicate(group);
         }
@@ -67,6 +79,7 @@ pub(super) fn check<E: Clone + Ord + fmt::Debug>(
     verdict([
         lost.filter(|_| unknown_drain.is_none()),
         findings.invented.explain(recording, None),
+        findings.undelivered.explain(recording, None),
         findings.duplicated.explain(recording, Some(offered)),
     ])?;
     require_change(recording, "enqueue", spans(&mentions, &[Role::Offered]))?;
@@ -124,6 +137,7 @@ impl<'a, E: Ord + fmt::Debug> Findings<'a, E> {
             lost_confirmed: Finding::new(Anomaly::Lost, "confirmed enqueues are lost"),
             lost_delivered: Finding::new(Anomaly::Lost, "elements that were delivered are lost"),
             invented: Finding::new(Anomaly::Invented, "elements came out but were not enqueued"),
+            undelivered: Finding::new(Anomaly::Invented, "elements have an ack but no delivery"),
             duplicated: Finding::new(Anomaly::Duplicated, "elements of the queue are duplicated"),
             uncovered: Vec::new(),
         }
@@ -145,9 +159,19 @@ impl<'a, E: Ord + fmt::Debug> Findings<'a, E> {
         self.invented.add(&group[0].element, calls, format_args!("is in {}, {cause}", seen.id));
     }
 
+    fn find_early_ack(&mut self, group: &'a [Mention<E>], first_delivery: Option<Span>) {
+        if let Some(ack) = first_confirmed(group, &[Role::Acked])
+            && first_delivery.is_none_or(|delivery| ack.precedes(delivery))
+        {
+            let predicate = format_args!("is in ack {}, but no dequeue or drain had returned it", ack.id);
+            self.undelivered.add(&group[0].element, [ack.id], predicate);
+        }
+    }
+
+    /// The element has no ack that counts.
     fn find_loss(&mut self, group: &'a [Mention<E>], last_drain: Option<Span>) {
         let Some(offer) = spans(group, &[Role::Offered]).next() else { return };
-        if spans(group, &[Role::Acked, Role::Drained]).next().is_some() {
+        if spans(group, &[Role::Drained]).next().is_some() {
             return;
         }
         let confirmed = first_confirmed(group, &[Role::Offered]);

@@ -14,11 +14,12 @@ use crate::recording::Recording;
 /// | [`Anomaly`](crate::Anomaly), the gravest first | Meaning |
 /// |---|---|
 /// | `Lost` | An element was confirmed or delivered before the last drain began. It has no ack, no drain has it, and it is not delivered later. |
-/// | `Invented` | A call has an element whose enqueues are missing, were refused, or began after that call. |
+/// | `Invented` | A call has an element whose enqueues are missing, were refused, or began after that call. Or an ack is confirmed before any call began that may have delivered its element. |
 /// | `Duplicated` | Only with [`Self::forbid_duplicates`]. |
 ///
 /// Elements may come in any order and any number of times, and a dequeue may find none at any time. An ack counts
-/// unless it is refused. The last drain is the confirmed drain that began last.
+/// unless it is refused, but it needs a delivery. A dequeue or a drain with an unknown outcome may have delivered any
+/// element. The last drain is the confirmed drain that began last.
 ///
 /// An enqueue must be confirmed. Each confirmed element needs an ack, a drain that has it, or a drain that begins after
 /// its enqueue. Otherwise the result is [`CheckError::Incomplete`]. It is also incomplete if a drain with an unknown
