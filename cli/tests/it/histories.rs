@@ -122,6 +122,30 @@ fn any_failure_has_the_history_in_the_form_of_jepsen() {
     assert_eq!(events(&project, "history.jsonl")[2]["f"], "pop");
 }
 
+#[test]
+fn the_timeline_marks_the_calls_that_explain_a_violation() {
+    let script = r#"MORE=',"part":"jobs"'; call 0 enqueue 1; call 0 drain null [1]
+        MORE=',"part":"ids"'; call 0 add 7; call 0 add 8; call 0 read null [7]"#;
+    let project = require!(recording("checkers: {jobs: queue, ids: set}", script));
+    project.expect(TEST, 1, "8 is missing in read #2");
+    let page = project.read("sim-failures/1/timeline.html");
+    let (_, rest) = page.split_once(r#"id="data">"#).unwrap();
+    let data: Value = serde_json::from_str(rest.split_once("</script>").unwrap().0).unwrap();
+    let marked = data["marks"].as_array().unwrap().iter().filter_map(|mark| {
+        let call = data["calls"].get(mark[0].to_string())?;
+        let line = mark[4].as_str().unwrap().strip_prefix("history: ").unwrap();
+        let event: Value = serde_json::from_str(line).unwrap();
+        Some(json!([call, event["type"], event["value"]]))
+    });
+    let expected = [
+        json!(["#1 of ids", "invoke", 8]),
+        json!(["#1 of ids", "ok", 8]),
+        json!(["#2 of ids", "invoke", null]),
+        json!(["#2 of ids", "ok", [7]]),
+    ];
+    assert_eq!(marked.collect::<Vec<_>>(), expected);
+}
+
 /// The examples, if `probe` finds their server.
 fn examples(probe: &str) -> Result<Project, Missing> {
     let script = format!("PATH=$PATH:$(echo /usr/lib/postgresql/*/bin | tr ' ' :); {probe} && python3 -V");

@@ -79,6 +79,6 @@ mod writer;
 
 pub use self::error::ReadError;
 pub use self::formats::Format;
-pub use self::reader::read;
+pub use self::reader::{read, read_with_lines};
 pub use self::scalar::Scalar;
 pub use self::writer::write;

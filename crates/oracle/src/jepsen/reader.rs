@@ -22,17 +22,29 @@ pub fn read<F: Format>(
     _checker: &F,
     input: impl BufRead,
 ) -> Result<Recording<F::Operation, F::Outcome>, ReadError> {
-    read_within::<F>(input, LIMITS)
+    read_within::<F>(input, LIMITS, |_, _| {})
+}
+
+/// As [`read`], and passes each invocation and each completion to `locate`: its call, and its line, from 1.
+pub fn read_with_lines<F: Format>(
+    _checker: &F,
+    input: impl BufRead,
+    locate: impl FnMut(CallId, u64),
+) -> Result<Recording<F::Operation, F::Outcome>, ReadError> {
+    read_within::<F>(input, LIMITS, locate)
 }
 
 fn read_within<F: Format>(
     input: impl BufRead,
     limits: Limits,
+    mut locate: impl FnMut(CallId, u64),
 ) -> Result<Recording<F::Operation, F::Outcome>, ReadError> {
     let mut reader = Reader::<F> { recording: Recording::new(), open: BTreeMap::new(), latest: None };
     events::for_each(input, limits, |line, text| {
         let handled = Event::parse(text).and_then(|event| reader.handle(line, &event));
-        handled.map_err(|reason| ReadError::Malformed { line, reason })?;
+        if let Some(call) = handled.map_err(|reason| ReadError::Malformed { line, reason })? {
+            locate(call, line);
+        }
         if reader.recording.calls().len() as u64 > limits.calls {
             return Err(ReadError::TooLarge { line, limit: limits.calls, unit: "calls" });
         }
@@ -103,10 +115,11 @@ struct Invocation {
 }
 
 impl<F: Format> Reader<F> {
-    fn handle(&mut self, line: u64, event: &Event<'_>) -> Result<(), String> {
+    /// Returns the call of the event, unless the event is skipped.
+    fn handle(&mut self, line: u64, event: &Event<'_>) -> Result<Option<CallId>, String> {
         let Some(process) = typed(event.process) else {
             return match typed::<String>(event.process).as_deref() {
-                Some("nemesis") => Ok(()),
+                Some("nemesis") => Ok(None),
                 _ => Err(unexpected("process", event.process, r#"an integer from 0, or "nemesis""#)),
             };
         };
@@ -125,7 +138,7 @@ impl<F: Format> Reader<F> {
             unexpected("f", event.f, &format!("one of {:?}, or another checker", F::FUNCTIONS))
         })?;
 
-        match (kind.as_str(), self.open.remove(&process)) {
+        let call = match (kind.as_str(), self.open.remove(&process)) {
             ("invoke", None) => {
                 let client = match event.session.filter(|_| F::HAS_SESSIONS) {
                     None => process,
@@ -135,6 +148,7 @@ impl<F: Format> Reader<F> {
                 };
                 let call = self.recording.invoke_at(client, F::parse_operation(f, text(event.value))?, time);
                 self.open.insert(process, Invocation { call, line, time, predecessor: self.latest });
+                call
             }
             ("invoke", Some(open)) => {
                 return Err(format!(
@@ -151,9 +165,10 @@ impl<F: Format> Reader<F> {
                 self.check_order(&open, time)?;
                 let answer = self.answer(&open, &kind, f, event)?;
                 self.recording.answer_at(open.call, answer, time);
+                open.call
             }
-        }
-        Ok(())
+        };
+        Ok(Some(call))
     }
 
     /// Fails if the lines put a call wholly after another one, and the times wholly before it. A delay between taking a
@@ -214,18 +229,31 @@ mod tests {
     use crate::Set;
 
     #[test]
+    fn skipped_lines_count_for_the_lines_of_calls() {
+        let history = r#"{"process": 0, "type": "invoke", "f": "read"}
+
+            {"process": "nemesis"}
+            {"process": 1, "type": "invoke", "f": "read"}
+            {"process": 0, "type": "info", "f": "read"}"#;
+        let mut lines = Vec::new();
+        read_with_lines(&Set::<u64>::new(), history.as_bytes(), |call, line| lines.push((call.0, line)))
+            .unwrap();
+        assert_eq!(lines, [(0, 1), (1, 4), (0, 5)]);
+    }
+
+    #[test]
     fn each_limit_accepts_its_value_and_refuses_one_more() {
         let line = |process| format!("{{\"process\":{process},\"type\":\"invoke\",\"f\":\"read\"}}\n");
         let history = line(0) + &line(10);
         let exact = Limits { event_bytes: 41, total_bytes: 83, calls: 2 };
-        assert_eq!(read_within::<Set>(history.as_bytes(), exact).unwrap().calls().len(), 2);
+        assert_eq!(read_within::<Set>(history.as_bytes(), exact, |_, _| {}).unwrap().calls().len(), 2);
         for (limits, limit) in [
             (Limits { event_bytes: 40, ..exact }, "40 bytes per event"),
             (Limits { total_bytes: 82, ..exact }, "82 bytes"),
             (Limits { calls: 1, ..exact }, "1 calls"),
         ] {
             assert_eq!(
-                read_within::<Set>(history.as_bytes(), limits).unwrap_err().to_string(),
+                read_within::<Set>(history.as_bytes(), limits, |_, _| {}).unwrap_err().to_string(),
                 format!("line 2: the history exceeds the limit of {limit}; record a shorter test")
             );
         }

@@ -25,6 +25,8 @@ pub(crate) struct Diagnostics {
     pub(crate) uncontrolled: BTreeSet<String>,
     /// The parts of the history, by their names. Empty unless the events were kept.
     pub(crate) history: Vec<(Option<String>, String)>,
+    /// The names of the calls that explain a violation, by the numbers of their events. Empty unless those were kept.
+    pub(crate) cited_calls: BTreeMap<u64, String>,
     /// The CPU time of the run's thread, and of the processes of its programs.
     pub(crate) cpu_time: Duration,
     /// The reason why the host could not complete the run. It is also the run's only failure, so that no caller can

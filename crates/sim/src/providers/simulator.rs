@@ -247,10 +247,11 @@ impl Simulator for NodeHandle {
     }
 
     fn add_to_history(&self, writer: Writer, text: &[u8]) {
+        let event = enter(self.world, |core| core.kernel.trace.count());
         registry::note("history", &String::from_utf8_lossy(&text[..text.len().min(NOTE_BYTES_MAX)]));
         enter(self.world, |core| {
             let line = HistoryLine { writer, time: core.kernel.now.since_start(), text: text.to_vec() };
-            if let Some(failure) = core.programs.sdk.history.push(line) {
+            if let Some(failure) = core.programs.sdk.history.push(line, event) {
                 core.fail(failure);
             }
         });

@@ -12,7 +12,7 @@ pub(super) fn page(timeline: &Timeline) -> String {
     let total = marks.len();
     marks.retain(|mark| mark.kind != Kind::Timer && mark.text != "polled");
     let left_out = marks.len().saturating_sub(MARKS_MAX);
-    drop_oldest(&mut marks, left_out);
+    drop_oldest(&mut marks, left_out, timeline);
     let data = json!({
         "title": timeline.title,
         "seed": timeline.seed.to_string(),
@@ -22,6 +22,7 @@ pub(super) fn page(timeline: &Timeline) -> String {
         "total": total,
         "leftOut": left_out,
         "story": timeline.story.iter().map(|entry| entry.to_json(&timeline.nodes)).collect::<Vec<_>>(),
+        "calls": timeline.cited_calls,
         "marks": marks.iter().map(row).collect::<Vec<_>>(),
     });
     // Each sequence that could end the script element begins with `<`.
@@ -46,11 +47,12 @@ pub(super) fn page(timeline: &Timeline) -> String {
     page + rest
 }
 
-/// Removes `count` marks: the oldest ones of the frequent kinds, and then the oldest lines of output.
-fn drop_oldest(marks: &mut Vec<Mark>, mut count: usize) {
+/// Removes `count` marks: the oldest ones of the frequent kinds, and then the oldest lines of output. Cited calls stay.
+fn drop_oldest(marks: &mut Vec<Mark>, mut count: usize, timeline: &Timeline) {
     for kept in [&[Kind::Check, Kind::Node, Kind::Output][..], &[Kind::Check, Kind::Node], &[]] {
         marks.retain(|mark| {
-            let is_dropped = count > 0 && !kept.contains(&mark.kind);
+            let is_dropped =
+                count > 0 && !kept.contains(&mark.kind) && !timeline.cited_calls.contains_key(&mark.number);
             count -= usize::from(is_dropped);
             !is_dropped
         });

@@ -8,6 +8,14 @@ const chart = byId('chart'), canvas = byId('canvas'), pen = canvas.getContext('2
 const shown = data.kinds.map(kind => !HIDDEN_AT_FIRST.has(kind));
 let visible = [], chosen = null, from = 0, span = 1, colours = {}, arrowCount = 0;
 
+// The name of the call, if the mark is a line of the history by which a checker explains a violation.
+const callOf = mark => data.calls[mark[NUMBER]];
+const calls = new Map();
+data.marks.filter(callOf).forEach(mark => {
+  calls.set(callOf(mark), [...(calls.get(callOf(mark)) || []), mark]);
+  mark[TEXT] = mark[TEXT].replace('history', () => 'call ' + callOf(mark));
+});
+
 const ends = new Map();
 data.marks.forEach(mark => {
   if (mark[MESSAGE] === null) return;
@@ -143,7 +151,25 @@ function draw() {
   for (let kind = data.kinds.length - 1; kind >= 0; kind--) {
     rows.forEach((row, lane) => drawRow(row[kind], lane, kind, width));
   }
+  drawCalls(seen);
   if (chosen) drawChoice();
+}
+
+// A box from the invocation of each cited call to its completion, with the call's name above it if there is room.
+function drawCalls(seen) {
+  const limits = lanes.map(() => -Infinity);
+  pen.fillStyle = pen.strokeStyle = colours.kinds[CHECK];
+  pen.textBaseline = 'middle';
+  pen.lineWidth = 2;
+  new Set(seen.map(callOf).filter(Boolean)).forEach(name => {
+    const [first, last = first] = calls.get(name), lane = first[LANE], { row } = lanes[lane];
+    const left = xOf(first[TIME]) - 3, start = Math.max(left - pen.measureText(name).width, limits[lane]);
+    pen.strokeRect(left, yOfMark(first) - row / 2 + 1, xOf(last[TIME]) + 3 - left, row - 2);
+    if (start > left + 40) return;
+    pen.fillText(name, start, yOf(lane));
+    limits[lane] = start + pen.measureText(name).width + 4;
+  });
+  pen.lineWidth = 1;
 }
 
 function drawRow(marks, lane, kind, width) {
@@ -338,7 +364,7 @@ function list() {
     const row = document.createElement('li');
     const text = exact(mark[TIME]) + '  ' + data.lanes[mark[LANE]] + '  ' + mark[TEXT];
     const button = element('button', text, { type: 'button', title: text });
-    button.style.borderLeftColor = 'var(--k' + Math.min(mark[KIND], 7) + ')';
+    button.style.borderLeftColor = 'var(--k' + (callOf(mark) ? CHECK : Math.min(mark[KIND], 7)) + ')';
     if (mark === chosen) button.setAttribute('aria-current', 'true');
     button.onclick = () => choose(mark, true);
     row.append(button);
@@ -454,6 +480,9 @@ data.lanes.forEach((name, lane) => {
 data.story.forEach(entry => storyRow(entry.time_ns, entry.text, entry.details, entry.kind, () => toEntry(entry)));
 data.marks.filter(mark => mark[KIND] === CHECK).forEach(mark => {
   storyRow(mark[TIME], mark[TEXT].slice(0, 300), [], 'failure', () => choose(mark, true));
+});
+calls.forEach(([first, last = first]) => {
+  storyRow(last[TIME], data.lanes[last[LANE]] + ', ' + last[TEXT].slice(0, 300), [], 'call', () => choose(last, true));
 });
 byId('story').hidden = byId('story').children.length === 0;
 byId('summary').textContent = 'Seed ' + data.seed + ', ' + data.total + ' events in ' + seconds(data.end) +

@@ -59,6 +59,7 @@ fn some_run() -> Timeline {
         events: (0..).zip(what).map(event).collect(),
         faults: vec![fault],
         failures: vec![failure],
+        cited_calls: [].into(),
         story: Vec::new(),
     }
 }

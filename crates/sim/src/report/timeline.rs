@@ -1,5 +1,6 @@
 //! The events of one run, ready to be shown.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -38,6 +39,8 @@ pub struct Timeline {
     /// The paths of disk events, sorted by the numbers of those.
     pub(super) disk_paths: Vec<(u64, Arc<str>)>,
     pub(super) failures: Vec<CheckFailure>,
+    /// The names of the calls that explain a violation, by the numbers of their events.
+    pub(super) cited_calls: BTreeMap<u64, String>,
     pub(super) story: Vec<Entry>,
 }
 
@@ -57,6 +60,7 @@ impl Timeline {
             faults: faults.events().to_vec(),
             disk_paths: faults.disk_paths,
             failures: Vec::new(),
+            cited_calls: BTreeMap::new(),
         }
     }
 
@@ -73,6 +77,7 @@ impl Timeline {
             faults: report.faults.events().to_vec(),
             disk_paths: report.faults.disk_paths.clone(),
             failures: report.failures.iter().map(check_failure).collect(),
+            cited_calls: report.diagnostics.cited_calls.clone(),
         }
     }
 

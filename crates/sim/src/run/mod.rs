@@ -218,7 +218,9 @@ fn keep_history(world: &SimWorld) {
         (format, history.lines.clone())
     };
     let parts = format.0(&lines);
-    world.shared.core.borrow_mut().diagnostics.history = parts;
+    let mut core = world.shared.core.borrow_mut();
+    core.diagnostics.history = parts;
+    core.diagnostics.cited_calls = core.programs.sdk.history.cited_calls.clone();
 }
 
 #[cfg(test)]

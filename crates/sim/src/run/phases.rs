@@ -575,7 +575,10 @@ impl Phases {
         let events = if self.wants_events { world.trace() } else { Vec::new() };
         let view = InvariantView { time: world.time(), events: &events, state: self.cluster.state() };
         for (name, find) in self.at_end.drain(..) {
-            let mut records = find(&view).into_iter().map(|Defect { kind, message }| Record {
+            let defects = find(&view);
+            let lines = defects.iter().flat_map(|defect| &defect.lines);
+            world.shared.core.borrow_mut().programs.sdk.history.cite(lines);
+            let mut records = defects.into_iter().map(|Defect { kind, message, .. }| Record {
                 cause: kind.map(|kind| format!("{name}: {kind}")),
                 ..Failure::Check { name: name.clone(), message }.into()
             });

@@ -28,6 +28,8 @@ pub struct Defect {
     pub kind: Option<String>,
     /// The details.
     pub message: String,
+    /// The lines of the history that explain it: the index of each, and the name of its call in the message.
+    pub lines: Vec<(usize, String)>,
 }
 
 /// A member that has names and an address of its own.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use samestep_oracle::jepsen::{self, Format, ReadError, Scalar};
 use samestep_oracle::{
-    Bank, CheckError, Isolation, Leases, Log, Queue, Registers, Sessions, Set, Transactions,
+    Bank, CallId, CheckError, Isolation, Leases, Log, Queue, Registers, Sessions, Set, Transactions,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,16 +22,24 @@ pub(super) enum Kind {
 
 /// A checker of any type, for a history as JSON lines.
 pub(super) trait Oracle {
-    /// Returns `None` for a history without calls.
-    fn judge(&self, history: &[u8]) -> Result<Option<Result<(), CheckError>>, ReadError>;
+    /// Returns `None` for a history without calls. Adds the call and the line of each event to `events`.
+    fn judge(
+        &self,
+        history: &[u8],
+        events: &mut Vec<(CallId, u64)>,
+    ) -> Result<Option<Result<(), CheckError>>, ReadError>;
 
     /// Returns the history with Jepsen's numbering of events and processes, unless it is malformed.
     fn normalize(&self, history: &[u8]) -> Option<Vec<u8>>;
 }
 
 impl<F: Format> Oracle for F {
-    fn judge(&self, history: &[u8]) -> Result<Option<Result<(), CheckError>>, ReadError> {
-        let recording = jepsen::read(self, history)?;
+    fn judge(
+        &self,
+        history: &[u8],
+        events: &mut Vec<(CallId, u64)>,
+    ) -> Result<Option<Result<(), CheckError>>, ReadError> {
+        let recording = jepsen::read_with_lines(self, history, |call, line| events.push((call, line)))?;
         Ok((!recording.calls().is_empty()).then(|| self.check(&recording)))
     }
 

@@ -1,7 +1,9 @@
 //! Gives each checker its lines of the history, and words the verdicts.
 
+use std::collections::BTreeSet;
+
 use samestep_oracle::jepsen::ReadError;
-use samestep_oracle::{CheckError, Violation};
+use samestep_oracle::{CallId, CheckError, Violation};
 use samestep_provider_traits::simulator::HistoryLine;
 use samestep_sim::command::Defect;
 
@@ -24,6 +26,8 @@ pub(super) type Finding = (String, Defect);
 struct Split<'a> {
     /// By the index of the part.
     parts: Vec<Vec<&'a HistoryLine>>,
+    /// The index in the whole history of each line in `parts`.
+    indexes: Vec<Vec<usize>>,
     /// The lines of no part.
     strays: Vec<&'a HistoryLine>,
 }
@@ -33,7 +37,7 @@ impl Parts {
     pub(super) fn check_names(&self) -> Vec<String> {
         let of_parts = [WELL_FORMED, CONSISTENT, CONCLUSIVE]
             .into_iter()
-            .flat_map(|check| self.0.iter().map(move |part| part.check_name(check)));
+            .flat_map(|check| self.0.iter().map(move |part| part.qualify(check)));
         (!self.is_whole()).then(|| WELL_FORMED.to_owned()).into_iter().chain(of_parts).collect()
     }
 
@@ -45,7 +49,8 @@ impl Parts {
                 format!("a line belongs to no part: write a JSON object whose `part` is one of {names:?}");
             return vec![(WELL_FORMED.to_owned(), defect(None, &with_line(&message, line)))];
         }
-        self.0.iter().zip(&split.parts).flat_map(|(part, lines)| part.check(lines)).collect()
+        let parts = self.0.iter().zip(&split.parts).zip(&split.indexes);
+        parts.flat_map(|((part, lines), indexes)| part.check(lines, indexes)).collect()
     }
 
     /// The name and the text of each part that has lines. The lines of no part come last, without a name.
@@ -66,13 +71,18 @@ impl Parts {
 
     fn split<'a>(&self, lines: &'a [HistoryLine]) -> Split<'a> {
         if self.is_whole() {
-            return Split { parts: vec![lines.iter().collect()], strays: Vec::new() };
+            let indexes = vec![(0..lines.len()).collect()];
+            return Split { parts: vec![lines.iter().collect()], indexes, strays: Vec::new() };
         }
-        let mut split = Split { parts: vec![Vec::new(); self.0.len()], strays: Vec::new() };
-        for line in lines {
+        let indexes = vec![Vec::new(); self.0.len()];
+        let mut split = Split { parts: vec![Vec::new(); self.0.len()], indexes, strays: Vec::new() };
+        for (index, line) in lines.iter().enumerate() {
             let name = field::<String>(line, "part");
             match self.0.iter().position(|part| part.name == name) {
-                Some(index) => split.parts[index].push(line),
+                Some(part) => {
+                    split.parts[part].push(line);
+                    split.indexes[part].push(index);
+                }
                 // Each checker would skip these.
                 None if line.text.trim_ascii().is_empty() => {}
                 None if field::<String>(line, "process").is_some_and(|process| process == "nemesis") => {}
@@ -84,17 +94,20 @@ impl Parts {
 }
 
 impl Part {
-    fn check_name(&self, check: &str) -> String {
+    /// Adds the name of the part to that of a check or a call.
+    fn qualify(&self, subject: &str) -> String {
         self.name
             .as_ref()
-            .map_or_else(|| check.to_owned(), |name| format!("{check} of {}", name.escape_debug()))
+            .map_or_else(|| subject.to_owned(), |name| format!("{subject} of {}", name.escape_debug()))
     }
 
-    fn check(&self, lines: &[&HistoryLine]) -> Vec<Finding> {
-        let (check, message) = match self.oracle.judge(&merge(lines, self.has_sessions)) {
+    fn check(&self, lines: &[&HistoryLine], indexes: &[usize]) -> Vec<Finding> {
+        let mut events = Vec::new();
+        let (check, message) = match self.oracle.judge(&merge(lines, self.has_sessions), &mut events) {
             Ok(Some(Ok(()))) => return Vec::new(),
             Ok(Some(Err(CheckError::Violated(violations)))) => {
-                return violations.iter().map(|it| (self.check_name(CONSISTENT), defect_of(it))).collect();
+                let defects = violations.iter().map(|violation| self.defect_of(violation, &events, indexes));
+                return defects.map(|defect| (self.qualify(CONSISTENT), defect)).collect();
             }
             Ok(Some(Err(error @ CheckError::Malformed { .. }))) => (WELL_FORMED, error.to_string()),
             Ok(Some(Err(error))) => (CONCLUSIVE, error.to_string()),
@@ -108,17 +121,23 @@ impl Part {
             }
             Err(error) => (WELL_FORMED, explain(&error, lines)),
         };
-        vec![(self.check_name(check), defect(None, &message))]
+        vec![(self.qualify(check), defect(None, &message))]
     }
-}
 
-fn defect_of(violation: &Violation) -> Defect {
-    defect(violation.kind, &violation.to_string())
+    /// `events` count the lines of this part from 1. `indexes` has their indexes in the whole history.
+    fn defect_of(&self, violation: &Violation, events: &[(CallId, u64)], indexes: &[usize]) -> Defect {
+        let calls: BTreeSet<&CallId> = violation.calls.iter().collect();
+        let lines = events.iter().filter(|(call, _)| calls.contains(call)).filter_map(|(call, line)| {
+            let index = indexes.get(usize::try_from(line - 1).ok()?)?;
+            Some((*index, self.qualify(&call.to_string())))
+        });
+        Defect { lines: lines.collect(), ..defect(violation.kind, &violation.to_string()) }
+    }
 }
 
 fn defect(kind: Option<&str>, message: &str) -> Defect {
     // A report indents only the first line of a failure.
-    Defect { kind: kind.map(str::to_owned), message: message.replace('\n', "\n    ") }
+    Defect { kind: kind.map(str::to_owned), message: message.replace('\n', "\n    "), lines: Vec::new() }
 }
 
 fn explain(error: &ReadError, lines: &[&HistoryLine]) -> String {

@@ -32,6 +32,10 @@ pub(crate) struct Sdk {
 #[derive(Debug, Default)]
 pub(crate) struct History {
     pub(crate) lines: Vec<HistoryLine>,
+    /// The number of the event of each line.
+    events: Vec<u64>,
+    /// The names of the calls that explain a violation, by the numbers of their events.
+    pub(crate) cited_calls: BTreeMap<u64, String>,
     bytes: usize,
     is_judged: bool,
     /// Whether the last check of the test has run.
@@ -72,7 +76,7 @@ impl Sdk {
 }
 
 impl History {
-    pub(crate) fn push(&mut self, line: HistoryLine) -> Option<Failure> {
+    pub(crate) fn push(&mut self, line: HistoryLine, event: u64) -> Option<Failure> {
         self.bytes += line.text.len();
         if line.text.len() > MESSAGE_BYTES_MAX || self.bytes > HISTORY_BYTES_MAX {
             let message = format!(
@@ -81,7 +85,13 @@ impl History {
             return Some(Failure::Check { name: "the history is within its limits".to_owned(), message });
         }
         self.lines.push(line);
+        self.events.push(event);
         self.is_closed.then(|| self.close()).flatten()
+    }
+
+    /// Marks lines for the timeline. Each has its index, and the name of its call.
+    pub(crate) fn cite<'a>(&mut self, lines: impl Iterator<Item = &'a (usize, String)>) {
+        self.cited_calls.extend(lines.map(|(index, call)| (self.events[*index], call.clone())));
     }
 
     pub(crate) fn judge(&mut self) -> Vec<HistoryLine> {
