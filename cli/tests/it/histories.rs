@@ -47,7 +47,11 @@ fn each_option_changes_the_verdict() {
         ("log", "allow_stale_reads", &format!("{APPEND}{ONE}")),
         ("bank=0", "allow_negative_balances", TRANSFER),
         ("snapshot", "require_durability", LISTS),
-        ("queue", "forbid_duplicates", "call 0 enqueue 1; call 0 dequeue null 1; call 0 ack 1; call 0 dequeue null 1"),
+        (
+            "queue",
+            "forbid_duplicates",
+            "call 0 enqueue 1; call 0 dequeue null 1; call 0 ack 1; call 0 dequeue null 1",
+        ),
     ] {
         let is_lenient = option.starts_with("allow");
         let with = |value| recording(&format!("checker: {{type: {name}, {option}: {value}}}"), script);
@@ -83,9 +87,9 @@ fn a_known_violation_hides_no_other() {
     const INVENTED: &str = "consistency of the history: elements came out but were not enqueued";
     let script = "call 0 enqueue 1; call 0 drain null [2]";
     let knowing = |known: &[&str]| recording(&format!("checker: queue, known: {known:?}"), script);
-    require!(knowing(&[])).expect(TEST, 1, &format!("- {LOST:?}"));
-    require!(knowing(&[LOST])).expect(TEST, 1, &format!("- {INVENTED:?}"));
-    require!(knowing(&[INVENTED])).expect(TEST, 1, &format!("- {LOST:?}"));
+    require!(knowing(&[])).expect(TEST, 1, &format!("- \"= {LOST}\""));
+    require!(knowing(&[&format!("= {LOST}")])).expect(TEST, 1, &format!("- \"= {INVENTED}\""));
+    require!(knowing(&[INVENTED])).expect(TEST, 1, &format!("- \"= {LOST}\""));
     require!(knowing(&[LOST, INVENTED])).expect(TEST, 0, "PASSED");
 }
 
@@ -144,6 +148,20 @@ fn the_timeline_marks_the_calls_that_explain_a_violation() {
         json!(["#2 of ids", "ok", [7]]),
     ];
     assert_eq!(marked.collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn a_pass_of_leases_says_that_clients_are_not_paused() {
+    const GAP: &str = "not tried: pauses of clients (a), so a lease without fencing can pass";
+    let script = r#"MORE=',"part":"locks"'
+        for grant in '{"lease":1,"token":1}' '{"lease":1,"token":2}'; do
+            call 0 acquire '{"lease":1}' $grant; call 0 write $grant
+        done"#;
+    for settings in ["checker: leases", "checkers: {locks: leases}"] {
+        require!(recording(settings, script)).expect(TEST, 0, GAP);
+    }
+    let project = require!(recording("checker: set", "call 0 add 1; call 0 read null [1]"));
+    assert!(!project.expect(TEST, 0, "PASSED").contains(GAP));
 }
 
 /// The examples, if `probe` finds their server.

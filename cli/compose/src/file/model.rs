@@ -227,6 +227,13 @@ pub(crate) enum Checkers {
 }
 
 impl Checkers {
+    pub(crate) fn has_leases(&self) -> bool {
+        match self {
+            Self::Whole(checker) => checker.name() == "leases",
+            Self::Parts(parts) => parts.values().any(|checker| checker.name() == "leases"),
+        }
+    }
+
     pub(crate) fn judge(&self, test: &mut Test) {
         match self {
             Self::Whole(checker) => checker.judge(test),

@@ -1,5 +1,6 @@
 //! Turns `x-samestep.faults` into the chaos of a test.
 
+use samestep_sim::command::Role;
 use samestep_sim::{Attrition, Chaos};
 
 use crate::file::{Faults, Preset};
@@ -34,6 +35,7 @@ pub(super) fn untried(plan: &Plan) -> Vec<String> {
     if plan.movable().is_some_and(|names| names.is_empty()) {
         untried.push("`new_address`, because each server has an `ipv4_address` or is spared".to_owned());
     }
+    untried.extend(unpaused_holders(plan));
     if *preset == Preset::None {
         let other = if plan.has_requested_faults() { "other " } else { "" };
         untried.push(format!("any {other}fault (`faults` is `none`)"));
@@ -54,4 +56,17 @@ pub(super) fn untried(plan: &Plan) -> Vec<String> {
         untried.push("the loss of files that test commands write (`crash_templates`)".to_owned());
     }
     untried
+}
+
+/// A missing fence shows when the holder of a lease is paused, and clients never are.
+fn unpaused_holders(plan: &Plan) -> Option<String> {
+    let (_, checkers) = plan.settings.checker.as_ref()?;
+    let clients = plan.containers.iter().filter(|it| matches!(it.role, Role::Client | Role::TemplateHost));
+    let names: Vec<&str> = clients.map(|it| it.name.as_str()).collect();
+    (checkers.has_leases() && !names.is_empty()).then(|| {
+        format!(
+            "pauses of clients ({}), so a lease without fencing can pass; run its holders as servers",
+            names.join(", ")
+        )
+    })
 }

@@ -51,6 +51,11 @@ pub struct ParseCheckerError {
 }
 
 impl Checker {
+    /// The name, without the total of a bank.
+    pub fn name(&self) -> &'static str {
+        self.kind.name()
+    }
+
     /// Turns on an option. It has the name and the effect of a method of the checker in `samestep-oracle`.
     pub fn with_option(mut self, option: &str) -> Result<Self, ParseCheckerError> {
         let (name, known) = (self.kind.name(), self.kind.options());
