@@ -5,20 +5,27 @@ import time
 from contextlib import suppress
 
 from history import call
+from recovery import retry
 from stores import redis
+
+
+def enqueue(job):
+    with call("enqueue", job):
+        redis("RPUSH", "jobs", job)
+
 
 end = time.monotonic() + int(os.environ.get("SAMESTEP_FAULT_SECONDS", "10"))
 job = 1
-# The checker needs a confirmed job, even if the faults have left no time for one.
-while time.monotonic() < end or job == 1:
+while time.monotonic() < end:
     # After an error, the next round offers the same job again.
-    with suppress(OSError), call("enqueue", job):
-        redis("RPUSH", "jobs", job)
+    with suppress(OSError):
+        enqueue(job)
         job += 1
     time.sleep(0.5)
 
+# Without this job, a queue that accepts none after a crash would pass.
+retry(enqueue, job)
+time.sleep(2)  # Without faults, the worker finishes in this time.
+
 with call("drain") as drain:
-    while drain["value"] is None:
-        time.sleep(0.5)
-        with suppress(OSError):
-            drain["value"] = redis("LRANGE", "jobs", 0, -1)
+    drain["value"] = retry(redis, "LRANGE", "jobs", 0, -1)

@@ -1,9 +1,11 @@
 """Saves new versions of a profile, and loads it after each confirmed one."""
 
+import itertools
 import os
 import time
 
 from history import call
+from recovery import retry
 from stores import sql
 
 FIXED = os.environ.get("FIXED") == "1"
@@ -24,20 +26,24 @@ def load(position):
     return sql("standby", SELECT)[0]
 
 
+def edit():
+    version = next(versions)
+    with call("write", ["ada", version]):
+        position = save(version)
+    time.sleep(0.3)  # Without faults, the standby catches up in this time.
+    with call("read", ["ada", None]) as read:
+        loaded = load(position)
+        read["value"] = ["ada", loaded and int(loaded)]
+
+
 end = time.monotonic() + int(os.environ.get("SAMESTEP_FAULT_SECONDS", "10"))
-version = 0
-has_loaded = False
-# The checker needs a read after a write, even if the faults have left no time for one.
-while time.monotonic() < end or not has_loaded:
-    version += 1
+versions = itertools.count(1)
+while time.monotonic() < end:
     try:
-        with call("write", ["ada", version]):
-            position = save(version)
-        time.sleep(0.3)  # Without faults, the standby catches up in this time.
-        with call("read", ["ada", None]) as read:
-            loaded = load(position)
-            read["value"] = ["ada", loaded and int(loaded)]
-        has_loaded = True
+        edit()
     except OSError as error:
         print(f"trying again: {error}", flush=True)
     time.sleep(0.3)
+
+# Without this edit, a database that saves nothing after a crash would pass.
+retry(edit)

@@ -7,34 +7,55 @@ import os
 import random
 import sys
 import time
+from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
 
 MEMBERS = sys.argv[1:]
 
 
 def call(member, method, **keys):
-    """Returns the reply, or None after an error."""
     request = {name: base64.b64encode(key.encode()).decode() for name, key in keys.items()}
-    connection = HTTPConnection(member, 2379, timeout=1)
-    try:
+    with closing(HTTPConnection(member, 2379, timeout=1)) as connection:
         connection.request("POST", f"/v3/kv/{method}", json.dumps(request).encode())
         response = connection.getresponse()
-        return json.loads(response.read()) if response.status == 200 else None
-    except (OSError, HTTPException):
-        return None
-    finally:
-        connection.close()
+        body = response.read()
+    if response.status != 200:
+        raise OSError(f"status {response.status} from {member}: {body!r}")
+    return json.loads(body)
+
+
+def write(key):
+    call(random.choice(MEMBERS), "put", key=key)
+    confirmed.add(key)
+
+
+def read(member):
+    reply = call(member, "range", key="key/", range_end="key0")
+    return {base64.b64decode(pair["key"]).decode() for pair in reply.get("kvs", [])}
+
+
+def retry(action, *arguments):
+    """Gives the cluster three minutes to recover. Returns the result of the action."""
+    deadline = time.monotonic() + 180
+    while True:
+        try:
+            return action(*arguments)
+        except (OSError, HTTPException) as error:
+            if time.monotonic() > deadline:
+                sys.exit(f"{action.__name__} still fails after the faults: {error}")
+        time.sleep(1)
 
 
 end = time.monotonic() + int(os.environ["SAMESTEP_FAULT_SECONDS"])
 confirmed = set()
 for number in itertools.takewhile(lambda _: time.monotonic() < end, itertools.count()):
-    if call(random.choice(MEMBERS), "put", key=f"key/{number}"):
-        confirmed.add(f"key/{number}")
+    with suppress(OSError, HTTPException):
+        write(f"key/{number}")
     time.sleep(0.05)
 
+# Without this key, a cluster that confirms nothing would pass.
+retry(write, "key/last")
+
 for member in MEMBERS:
-    while not (reply := call(member, "range", key="key/", range_end="key0")):
-        time.sleep(0.5)
-    if lost := confirmed - {base64.b64decode(pair["key"]).decode() for pair in reply.get("kvs", [])}:
+    if lost := confirmed - retry(read, member):
         sys.exit(f"{member} lacks {len(lost)} confirmed keys")

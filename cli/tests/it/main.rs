@@ -1,6 +1,7 @@
 //! Runs the command `samestep` on small projects, most of which consist of shell scripts.
 
 mod assertions;
+mod broken_examples;
 mod debugger;
 mod disks;
 mod exits;
