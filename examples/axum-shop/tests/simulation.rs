@@ -15,21 +15,29 @@ fn customer() {
         ureq::Agent::config_builder().timeout_global(Some(Duration::from_secs(2))).build().new_agent();
     let order = |number: u64| format!("http://shop:8080/orders/{number}");
     for number in 0..5 {
-        while agent.put(order(number)).send("pears").is_err() {
-            sleep(Duration::from_millis(300));
-        }
+        retry(|| agent.put(order(number)).send("pears"));
         sleep(Duration::from_secs(2));
     }
     for number in 0..5 {
-        let found = loop {
-            match agent.get(order(number)).call() {
-                Ok(mut answer) => break answer.body_mut().read_to_string().is_ok(),
-                Err(ureq::Error::StatusCode(404)) => break false,
-                Err(_) => sleep(Duration::from_millis(300)),
-            }
-        };
+        let found = retry(|| match agent.get(order(number)).call() {
+            Err(ureq::Error::StatusCode(404)) => Ok(false),
+            answer => answer?.body_mut().read_to_string().map(|_| true),
+        });
         assert!(found, "order {number} was confirmed, and is lost");
     }
+    // The faults have ended, so the shop must take orders again.
+    retry(|| agent.put(order(5)).send("pears"));
+}
+
+/// Gives the shop at least 90 s to recover.
+fn retry<T>(request: impl Fn() -> Result<T, ureq::Error>) -> T {
+    for _ in 0..300 {
+        if let Ok(answer) = request() {
+            return answer;
+        }
+        sleep(Duration::from_millis(300));
+    }
+    request().expect("the shop still fails after the faults")
 }
 
 #[test]

@@ -21,18 +21,23 @@ fn counter() -> io::Result<()> {
     }
 }
 
-/// Another ordinary program. The count must never go back.
+/// Another ordinary program. The count must never go back, and a visit must succeed after the faults.
 fn visitor() {
     let mut last = 0;
-    for _ in 0..20 {
+    for attempt in 0.. {
         let answer = TcpStream::connect("counter:80").and_then(|counter| {
             counter.set_read_timeout(Some(Duration::from_secs(2)))?;
             io::read_to_string(counter)
         });
-        if let Some(Ok(count)) = answer.unwrap_or_default().strip_suffix('\n').map(str::parse::<u64>) {
+        let line = answer.as_deref().unwrap_or_default().strip_suffix('\n');
+        if let Some(Ok(count)) = line.map(str::parse::<u64>) {
             assert!(count > last, "visit {count} came after visit {last}");
             last = count;
+            if attempt >= 20 {
+                return;
+            }
         }
+        assert!(attempt < 200, "visits still fail after the faults: {answer:?}");
         thread::sleep(Duration::from_millis(500));
     }
 }
