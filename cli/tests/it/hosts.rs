@@ -28,6 +28,14 @@ fn a_small_system_is_searched_with_1_gib_of_data() {
 }
 
 #[test]
+fn a_refusal_by_the_host_reaches_no_program() {
+    let project =
+        require!(Project::new("services: {a: {command: dd if=/dev/null bs=2G}}\nx-samestep: {clients: [a]}"));
+    let text = run_under(&project, "-d 1048576", "test", 3);
+    assert!(text.contains("abandoned: a needed more memory than the host allows"), "{text}");
+}
+
+#[test]
 fn a_search_passes_with_any_stack_limit() {
     let project = require!(Project::new(SLEEPERS));
     for limit in STACK_LIMITS {

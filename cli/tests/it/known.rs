@@ -16,13 +16,57 @@ fn the_printed_entry_makes_a_cause_known() {
     let text = project.expect("test --runs 2 --shrink 0", 1, "3 x c exited");
     let entry = &text[text.find("  known:").unwrap()..];
     project.write("compose.yaml", &format!("{compose}{entry}    - never seen"));
-    project.expect("test --runs 2 --report r.json", 0, "known: no run had \"never seen\"");
+    project.expect("test --runs 2 --report r.json", 3, "known: no run had \"never seen\"");
     let report: Value = serde_json::from_str(&project.read("r.json")).unwrap();
     assert_eq!(
         report["known"][0]["text"],
-        r#"c exited with code 1: {"id":"..","msg":"order .. lacks its $ sign"}"#
+        r#"= c exited with code 1: {"id":"..","msg":"order .. lacks its $ sign"}"#
     );
     assert_eq!(report["known"][0]["runs"], report["runs"]);
+}
+
+#[test]
+fn each_failed_test_is_a_cause_and_an_old_entry_still_matches() {
+    let compose = "services: {b: {command: sleep 1}, c: {command: /main, volumes: [./main:/main]}}
+x-samestep:\n  clients: [b, c]\n  faults: none\n";
+    let project = require!(Project::new(compose));
+    let fail = |tests| {
+        project.script(
+            "main",
+            &format!(r"printf 'FAILED t.py::test_%s - assert 1 == 2\n' {tests}; echo 1 failed in 2s; exit 1"),
+        )
+    };
+    fail("1 2");
+    let text = project.expect("test --runs 1 --shrink 0", 1, "FAILED: 2 of 2");
+    project.write("compose.yaml", &format!("{compose}{}", &text[text.find("  known:").unwrap()..]));
+    let text = project.expect("test --runs 1", 0, "not checked: the exit code of c");
+    assert!(text.contains("checked the exit code of b;"), "{text}");
+    fail("1 3");
+    project.expect("test --runs 1 --shrink 0", 1, "x c exited with code 1: FAILED t.py::test_3");
+    project.write("compose.yaml", &format!("{compose}  known: ['c exited with code 1: .. failed in']"));
+    project.expect("test --runs 1", 0, "PASSED");
+    for script in ["exit 1", "echo AssertionError >&2; exit 1"] {
+        project.script("main", script);
+        assert!(!project.expect("test --runs 1 --shrink 0", 1, "FAILED").contains("To accept"));
+    }
+}
+
+#[test]
+fn strict_refuses_an_unused_fault_and_a_death_without_a_fault() {
+    for (script, faults, reason) in [
+        ("exec sleep infinity", "{with: [failed_fsync]}", "`failed_fsync` of `faults.with` acted in no run"),
+        ("mkdir /once || exec sleep infinity; sleep 3; kill -SEGV $$", "none", "a died by signal 11"),
+    ] {
+        let project = require!(Project::new(&format!(
+            "services:
+  a: {{command: /main, volumes: [./main:/main], restart: always, init: true}}
+  c: {{command: sleep 3}}
+x-samestep: {{clients: [c], duration: 3s, faults: {faults}}}"
+        )));
+        project.script("main", script);
+        project.expect("test --runs 2", 0, "PASSED");
+        project.expect("test --runs 2 --strict", 3, reason);
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Runs the command `samestep` on small projects, most of which consist of shell scripts.
 
+mod abandoned;
 mod assertions;
 mod broken_examples;
 mod debugger;
@@ -13,7 +14,9 @@ mod histories;
 mod hosts;
 mod images;
 mod known;
+mod merge;
 mod project;
+mod saved;
 mod services;
 mod settings;
 mod short_runs;

@@ -93,3 +93,35 @@ x-samestep: {clients: [c], duration: 1s, vary: {V: [1, 2, 3, 4], UNUSED: [a, b]}
     let report = project.expect("test --runs 48", 0, "the values of UNUSED in `vary` change no service");
     assert!(!report.contains("which no run had"), "{report}");
 }
+
+#[test]
+fn no_output_has_the_value_of_a_variable() {
+    let project = require!(Project::new(
+        "services:
+  db: {command: sleep infinity, init: true, environment: [URL=$URL], volumes: [./app:/app]}
+  c: {command: sleep 3}
+x-samestep:
+  clients: [c]
+  duration: 3s
+  vary: {URL: [none, 'db://${PASSWORD}']}
+  upgrade: {db: [sleep infinity, 'sh -c \"touch /app/new; false\" ${PASSWORD}']}"
+    ));
+    project.write(".env", "PASSWORD=swordfish");
+    project.write("app/.env", "");
+    let output = project.command("test --runs 8 --shrink 0 --report r.xml --report r.html").output().unwrap();
+    project.write("output", &String::from_utf8([output.stdout, output.stderr].concat()).unwrap());
+    let report: serde_json::Value =
+        serde_json::from_str(&project.read("sim-failures/1/report.json")).unwrap();
+    project.expect(
+        &format!("replay sim-failures/1 --export out --at {}ns", report["ended_at_ns"]),
+        0,
+        "db/app/.env, which may hold secrets",
+    );
+    let found = std::process::Command::new("grep")
+        .args(["-rl", "swordfish"])
+        .current_dir(project.path(""))
+        .output()
+        .unwrap();
+    assert_eq!(String::from_utf8_lossy(&found.stdout), ".env\n");
+    assert!(project.read("r.xml").contains("${PASSWORD}"));
+}

@@ -133,6 +133,30 @@ fn sleep_infinity_is_no_deadlock() {
     }
 }
 
+#[test]
+fn cpuid_describes_the_node_and_a_signal_frame_has_one_size() {
+    const SOURCE: &str = r#"
+        #include <cpuid.h>
+        #include <signal.h>
+        #include <stdio.h>
+        static _Alignas(64) char stack[65536];
+        static void handle(int signal, siginfo_t *info, void *context) { printf("%ld\n", stack + sizeof stack - (char *)context); }
+        int main(void) {
+            unsigned a, b, c, d;
+            __cpuid(1, a, b, c, d);
+            printf("%x %x %d\n", a, b, __builtin_cpu_supports("avx512f"));
+            sigaltstack(&(stack_t){.ss_sp = stack, .ss_size = sizeof stack}, 0);
+            sigaction(SIGUSR1, &(struct sigaction){.sa_sigaction = handle, .sa_flags = SA_SIGINFO | SA_ONSTACK}, 0);
+            return raise(SIGUSR1);
+        }"#;
+    require!(support());
+    let directory = tempfile::tempdir().unwrap();
+    for (name, flag) in [("usual", "-O2"), ("bare", "-fno-asynchronous-unwind-tables")] {
+        let program = compile(directory.path(), name, SOURCE, &[flag, "-w"]);
+        assert_eq!(output(1, Program::executable(program)), ["306c3 10800 0", "3328"], "{name}");
+    }
+}
+
 /// The instructions are emulated, so the machine need not have them.
 #[test]
 fn rdrand_and_rdseed_follow_the_seed_in_any_file() {

@@ -176,3 +176,31 @@ fn all_settings_are_read() {
     };
     assert_eq!(file.settings, expected);
 }
+
+#[test]
+fn the_first_include_wins_and_a_service_can_extend_it() {
+    let files = [
+        (
+            "c.yaml",
+            "include: [one.yml, two.yml]\nservices: {a: {extends: b}, c: {image: c, profiles: [debug]}}",
+        ),
+        ("one.yml", "services: {b: {image: one}}"),
+        ("two.yml", "services: {b: {image: two}}"),
+    ];
+    let file = load(&files, &[("COMPOSE_PROFILES", "debgu")]).unwrap();
+    assert_eq!(file.services[0].image.as_deref(), Some("one"));
+    assert!(file.warnings[0].contains("no service has the profile `debgu`"), "{:?}", file.warnings);
+}
+
+#[test]
+fn the_default_files_have_the_order_of_docker_compose() {
+    let directory = tempfile::tempdir().unwrap();
+    let paths = |end| {
+        ["docker-compose", "compose.override"].map(|stem| directory.path().join(format!("{stem}.{end}")))
+    };
+    for path in [paths("yml"), paths("yaml")].concat() {
+        std::fs::write(path, "").unwrap();
+    }
+    let selection = super::Selection { files: vec![directory.path().to_owned()], ..Default::default() };
+    assert_eq!(selection.complete_with(&[].into()).unwrap().files, paths("yml"));
+}
