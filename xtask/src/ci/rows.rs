@@ -36,8 +36,11 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         name: "workflows",
-        commands: &["actionlint -shellcheck= -pyflakes="],
-        files: &[".github"],
+        commands: &[
+            "actionlint -shellcheck= -pyflakes=",
+            "actionlint -shellcheck= -pyflakes= docs/scale-out/github-actions.yml docs/scale-out/compose/github-actions.yml",
+        ],
+        files: &[".github", "docs/scale-out"],
         needs: &[ACTIONLINT],
         ..ROW
     },
