@@ -105,6 +105,11 @@ pub enum FileRequest {
     Sync {
         is_data_only: bool,
     },
+    /// Sync the data of the pages that overlap this range.
+    SyncRange {
+        start: u64,
+        end: u64,
+    },
     SetLength {
         length: u64,
     },

@@ -287,6 +287,15 @@ pub trait File: Clone + 'static {
         None
     }
 
+    /// Syncs only the pages of a simulated file that overlap a range, for samestep-guest. `None` if the file cannot.
+    #[doc(hidden)]
+    fn simulated_range_sync(
+        &self,
+        _range: std::ops::Range<u64>,
+    ) -> Option<std::pin::Pin<Box<dyn Future<Output = io::Result<()>>>>> {
+        None
+    }
+
     /// Writes all of `buf` at `offset`, with as many writes as needed.
     ///
     /// # Errors

@@ -24,7 +24,7 @@ use samestep_provider_traits::{Attributes, Creation};
 
 use super::Disk;
 use super::choice_site::ChoiceSite;
-use super::contents::{Contents, Flushed, RangeSet, Undo};
+use super::contents::{Contents, Covered, Flushed, RangeSet, Undo};
 use super::crash::CrashKind;
 use super::fault_budget::CorruptionMap;
 use super::operation::Request;
@@ -112,7 +112,7 @@ impl Disk {
         let file_at = |path| self.tree.find(path).ok().filter(|inode| self.tree.has_file(*inode));
         Some(match request {
             Request::SyncDir { .. } => JournalAction::Commit,
-            Request::Sync { file, is_data_only } => {
+            Request::Sync { file, is_data_only, .. } => {
                 JournalAction::Sync { inode: self.inode_of(*file), is_data_only: *is_data_only }
             }
             Request::Allocate { file, .. } => resize(self.inode_of(*file), u64::MAX),
@@ -194,7 +194,7 @@ impl Disk {
         {
             self.commit_if_due(time);
             if self.tree.has_file(inode) {
-                self.write_back(kernel, corruption, inode, u64::MAX, time);
+                self.write_back(kernel, corruption, inode, &Covered::ALL, time);
             }
         }
         self.commit_if_due(kernel.now);
@@ -303,16 +303,16 @@ impl Journal {
         self.emptied.iter().copied()
     }
 
-    /// Takes the dirty sectors of a file up to write number `write`, and records its new length and extents.
+    /// Takes the `covered` sectors of a file, and records its new length and extents.
     pub(super) fn write_back(
         &mut self,
         time: SimTime,
         inode: InodeId,
         contents: &mut Contents,
-        write: u64,
+        covered: &Covered,
         flushed: &mut Vec<Flushed>,
     ) {
-        for record in contents.flush_pages(write, flushed) {
+        for record in contents.flush_pages(covered, flushed) {
             self.push_file(time, inode, contents, record);
         }
         if !contents.is_dirty()

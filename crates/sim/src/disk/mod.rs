@@ -48,7 +48,7 @@ use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
 use crate::wall_clock::Clocks;
 
-use contents::{BufferPool, Flushed};
+use contents::{BufferPool, Covered, Flushed};
 use crash::losses::CallLog;
 use device::{Device, Load};
 use fault_budget::CorruptionMap;
@@ -607,7 +607,7 @@ impl Disk {
     fn sync_all<E>(&mut self, kernel: &mut Kernel<E>, corruption: &mut CorruptionMap, cause: &'static str) {
         self.catch_up(kernel, corruption);
         for inode in self.tree.files().map(|(inode, _)| inode).collect::<Vec<_>>() {
-            self.write_back(kernel, corruption, inode, u64::MAX, kernel.now);
+            self.write_back(kernel, corruption, inode, &Covered::ALL, kernel.now);
         }
         self.commit_metadata();
         self.call_log.reset(kernel.now, cause);

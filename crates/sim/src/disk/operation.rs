@@ -1,6 +1,7 @@
 //! Disk operations: the requests, and the state of those in flight.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::task::Waker;
 
@@ -31,7 +32,7 @@ pub(crate) enum Request {
     Space,
     Read { file: FileId, offset: u64, bytes: usize },
     Write { file: FileId, offset: u64 },
-    Sync { file: FileId, is_data_only: bool },
+    Sync { file: FileId, is_data_only: bool, range: Option<Range<u64>> },
     Allocate { file: FileId, length: u64 },
     SetLen { file: FileId, length: u64 },
     FileMetadata { file: FileId },

@@ -148,7 +148,11 @@ impl Disk {
                 let write = Write { file: *file, offset: *offset, number: operation.write_number };
                 return self.write(kernel, &write, &operation.buffer).map(Response::Count);
             }
-            Request::Sync { file, .. } => self.sync(kernel, corruption, *file, operation.write_number)?,
+            Request::Sync { file, range, .. } => {
+                let contents = &self.tree.file(self.inode_of(*file)).contents;
+                let covered = contents.covered_by(operation.write_number, range.as_ref());
+                self.sync(kernel, corruption, *file, &covered)?;
+            }
             Request::Allocate { file, length } => {
                 self.allocate(kernel, *file, *length, operation.write_number)?;
             }

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::contents::{Flushed, WriteEffect};
+use super::contents::{Covered, Flushed, WriteEffect};
 use super::faults::DiskFault;
 use super::tree::InodeId;
 use super::{Disk, FileId};
@@ -19,8 +19,9 @@ impl Disk {
         kernel: &mut Kernel<E>,
         corruption: &mut CorruptionMap,
         file: FileId,
-        write: u64,
+        covered: &Covered,
     ) -> io::Result<()> {
+        let write = covered.write;
         let inode = self.inode_of(file);
         let handle = self.handle_mut(file).expect("a file must stay open while it is in use");
         if handle.is_poisoned {
@@ -40,25 +41,25 @@ impl Disk {
         if self.fails_sync_once(kernel, file, write) {
             return Err(io::Error::other(DiskFault::Sync));
         }
-        self.write_back(kernel, corruption, inode, write, kernel.now);
+        self.write_back(kernel, corruption, inode, covered, kernel.now);
         if has_earlier_error { Err(io::Error::other(DiskFault::Sync)) } else { Ok(()) }
     }
 
-    /// Writes the length of a file, and its bytes up to write number `write`. With a journal, new lengths and extents
+    /// Writes the length of a file, and its `covered` bytes. With a journal, new lengths and extents
     /// enter that at `time`, and are durable only with its commit.
     pub(super) fn write_back<E>(
         &mut self,
         kernel: &mut Kernel<E>,
         corruption: &mut CorruptionMap,
         inode: InodeId,
-        write: u64,
+        covered: &Covered,
         time: SimTime,
     ) {
         let mut flushed = std::mem::take(&mut self.flushed);
         let contents = &mut self.tree.file_mut(inode).contents;
         match &mut self.journal {
-            Some(journal) => journal.write_back(time, inode, contents, write, &mut flushed),
-            None => contents.flush(write, &mut flushed),
+            Some(journal) => journal.write_back(time, inode, contents, covered, &mut flushed),
+            None => contents.flush(covered, &mut flushed),
         }
         for sector in flushed.drain(..) {
             self.flush(kernel, corruption, inode, &sector);

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::future::Future;
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::rc::Rc;
@@ -286,13 +287,13 @@ impl File for SimFile {
     }
 
     fn sync_data(&self) -> impl Future<Output = io::Result<()>> + use<> {
-        done(Ok(self.call(|file| Request::Sync { file, is_data_only: true })))
+        done(Ok(self.call(|file| Request::Sync { file, is_data_only: true, range: None })))
     }
 
     /// Differs from [`sync_data`](File::sync_data) only with [`Test::ext4_disks`](crate::Test::ext4_disks). The default
     /// disk does not roll back permissions and times in a power cut.
     fn sync_all(&self) -> impl Future<Output = io::Result<()>> + use<> {
-        done(Ok(self.call(|file| Request::Sync { file, is_data_only: false })))
+        done(Ok(self.call(|file| Request::Sync { file, is_data_only: false, range: None })))
     }
 
     fn allocate(&self, length: u64) -> impl Future<Output = io::Result<()>> + use<> {
@@ -326,6 +327,15 @@ impl File for SimFile {
 
     fn is_direct(&self) -> bool {
         self.open.direct.is_some()
+    }
+
+    fn simulated_range_sync(
+        &self,
+        range: Range<u64>,
+    ) -> Option<Pin<Box<dyn Future<Output = io::Result<()>>>>> {
+        // In the runs of old replay lines, each sync covered its whole file.
+        let range = enter(self.open.boot_id.world, |core| !core.programs.is_legacy).then_some(range);
+        Some(Box::pin(done(Ok(self.call(|file| Request::Sync { file, is_data_only: true, range })))))
     }
 
     fn simulated_layout(&self, window_bytes: u64) -> Option<Layout> {

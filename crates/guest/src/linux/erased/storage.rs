@@ -2,6 +2,7 @@
 
 use std::any::{Any, TypeId};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -39,6 +40,8 @@ pub(crate) trait File {
     fn write_at(&self, bytes: Vec<u8>, offset: u64) -> BoxFuture<BufResult<usize, Vec<u8>>>;
     fn write_all_at(&self, bytes: Vec<u8>, offset: u64) -> BoxFuture<BufResult<(), Vec<u8>>>;
     fn sync_data(&self) -> BoxFuture<io::Result<()>>;
+    /// Syncs the data of at least this range.
+    fn sync_range(&self, range: Range<u64>) -> BoxFuture<io::Result<()>>;
     fn sync_all(&self) -> BoxFuture<io::Result<()>>;
     fn allocate(&self, length: u64) -> BoxFuture<io::Result<()>>;
     fn set_len(&self, length: u64) -> BoxFuture<io::Result<()>>;
@@ -137,6 +140,10 @@ impl<T: traits::File> File for T {
 
     fn sync_data(&self) -> BoxFuture<io::Result<()>> {
         Box::pin(self.sync_data())
+    }
+
+    fn sync_range(&self, range: Range<u64>) -> BoxFuture<io::Result<()>> {
+        self.simulated_range_sync(range).unwrap_or_else(|| Box::pin(self.sync_data()))
     }
 
     fn sync_all(&self) -> BoxFuture<io::Result<()>> {

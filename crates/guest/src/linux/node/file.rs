@@ -132,8 +132,10 @@ impl World {
                 let count = write(&**file, start, &bytes).await?;
                 drop(appending);
                 *position = offset.map_or(start + count as u64, |_| *position);
-                if syncs || route.syncs {
+                if route.syncs {
                     file.sync_data().await?;
+                } else if syncs {
+                    file.sync_range(start..start + count as u64).await?;
                 }
                 return Ok(DiskReply::Written { offset: start, count });
             }
@@ -151,6 +153,10 @@ impl World {
             }
             FileRequest::Sync { is_data_only } => {
                 if is_data_only { file.sync_data().await } else { file.sync_all().await }?;
+                self.files.errors.borrow_mut().remove(&inode).map_or(Ok(()), Err)?;
+            }
+            FileRequest::SyncRange { start, end } => {
+                file.sync_range(start..end).await?;
                 self.files.errors.borrow_mut().remove(&inode).map_or(Ok(()), Err)?;
             }
             FileRequest::SetLength { length } => file.set_len(length).await?,

@@ -94,6 +94,19 @@ pub(super) struct Flushed {
     pub(super) written: Range<usize>,
 }
 
+/// The dirty data that a sync or a writeback takes.
+#[derive(Debug)]
+pub(super) struct Covered {
+    /// The number of the last write.
+    pub(super) write: u64,
+    /// The numbers of the sectors. They form whole pages.
+    sectors: Range<u64>,
+}
+
+impl Covered {
+    pub(super) const ALL: Self = Self { write: u64::MAX, sectors: 0..u64::MAX };
+}
+
 impl Contents {
     pub(super) fn new(sector_bytes: usize) -> Self {
         Self {
@@ -211,13 +224,28 @@ impl Contents {
         self.allocated = self.allocated.max(len);
     }
 
-    /// Removes from the cache the sectors that were changed up to write number `write`, in order. The caller must put
+    /// The data of a sync that follows write number `write`. Without a range of bytes, it covers the whole file.
+    pub(super) fn covered_by(&self, write: u64, range: Option<&Range<u64>>) -> Covered {
+        let size = self.page_bytes();
+        let sectors = range.map_or(Covered::ALL.sectors, |range| {
+            if range.is_empty() {
+                0..0
+            } else {
+                self.sectors_in(&(range.start / size * size..range.end.next_multiple_of(size)))
+            }
+        });
+        Covered { write, sectors }
+    }
+
+    /// Removes the `covered` sectors from the cache, in order. The caller must put
     /// them on the medium with [`Self::persist`]. Makes the length durable.
-    pub(super) fn flush(&mut self, write: u64, flushed: &mut Vec<Flushed>) {
+    pub(super) fn flush(&mut self, covered: &Covered, flushed: &mut Vec<Flushed>) {
         self.make_length_durable();
         self.written_len = self.len;
         self.cached.retain(|_, cached| {
-            let is_flushed = cached.first_write <= write && cached.effect != WriteEffect::Lost;
+            let is_flushed = cached.first_write <= covered.write
+                && covered.sectors.contains(&cached.sector)
+                && cached.effect != WriteEffect::Lost;
             if is_flushed {
                 flushed.push(cached.take_flushed());
             }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 use super::undo::Undo;
-use super::{Cached, Contents, Flushed, WriteEffect};
+use super::{Cached, Contents, Covered, Flushed, WriteEffect};
 
 /// The state of a file that only ext4 needs.
 #[derive(Debug, Default)]
@@ -64,13 +64,18 @@ impl Contents {
             .then(|| Undo::Length(std::mem::replace(&mut self.durable_len, self.len)))
     }
 
-    /// A whole writeback of the file as it was after write number `write`. The caller must put the sectors on the
+    /// A whole writeback of the `covered` pages. The caller must put the sectors on the
     /// medium with [`Self::persist`]. Returns the records for the journal.
-    pub(in crate::disk) fn flush_pages(&mut self, write: u64, flushed: &mut Vec<Flushed>) -> Vec<Undo> {
+    pub(in crate::disk) fn flush_pages(
+        &mut self,
+        covered: &Covered,
+        flushed: &mut Vec<Flushed>,
+    ) -> Vec<Undo> {
         let log = std::mem::take(&mut self.pages.log);
-        let later_count = log.iter().rev().take_while(|logged| logged.number > write).count();
+        let later_count = log.iter().rev().take_while(|logged| logged.number > covered.write).count();
         let (len, earlier) = before_writes(&log, later_count, self.len);
         self.cached.retain(|sector, cached| match earlier.get(sector) {
+            _ if !covered.sectors.contains(sector) => true,
             Some(earlier) => {
                 let dirty = earlier.filter(|earlier| earlier.effect != WriteEffect::Lost);
                 flushed.extend(dirty.map(|earlier| earlier.clone().take_flushed()));
@@ -83,7 +88,9 @@ impl Contents {
             }
         });
         self.jumps.clear();
-        self.written_len = len;
+        let end = covered.sectors.end.saturating_mul(self.sector_bytes as u64);
+        self.written_len = len.min(end.max(self.written_len));
+        let len = len.min(end);
         let mut records = Vec::new();
         if len > self.durable_len {
             records.push(Undo::Length(std::mem::replace(&mut self.durable_len, len)));

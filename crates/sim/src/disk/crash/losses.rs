@@ -90,6 +90,22 @@ impl CallLog {
         calls.omitted_count = 0;
         calls.last_sync = Some(sync);
     }
+
+    /// Such a sync is one more call, unless it covers all earlier writes.
+    fn add_range_sync(&mut self, subject: Subject, sync: Call, range: &Range<u64>) {
+        let is_covered = |Call { written, .. }: &Call| {
+            written.is_empty() || range.start <= written.start && written.end <= range.end
+        };
+        if self
+            .calls
+            .get(&subject)
+            .is_none_or(|calls| calls.omitted_count == 0 && calls.later.iter().all(is_covered))
+        {
+            self.add_sync(subject, sync);
+        } else {
+            self.add(subject, sync);
+        }
+    }
 }
 
 impl Disk {
@@ -133,6 +149,9 @@ impl Disk {
             _ => inode.map(Subject::Inode),
         };
         match (subject, request) {
+            (Some(subject), Request::Sync { range: Some(range), .. }) if has_succeeded => {
+                self.call_log.add_range_sync(subject, call.clone(), range);
+            }
             (Some(subject), Request::Sync { .. } | Request::SyncDir { .. }) if has_succeeded => {
                 self.call_log.add_sync(subject, call.clone());
             }
@@ -252,6 +271,9 @@ fn describe(operation: &Operation, creates: bool) -> Option<String> {
         }
         Request::Write { offset, .. } => {
             format!("write({} bytes at offset {offset})", operation.buffer.len())
+        }
+        Request::Sync { range: Some(range), .. } => {
+            format!("sync({} bytes at offset {})", range.end - range.start, range.start)
         }
         Request::Sync { is_data_only: true, .. } => "fdatasync()".to_owned(),
         Request::Sync { .. } | Request::SyncDir { .. } => "fsync()".to_owned(),

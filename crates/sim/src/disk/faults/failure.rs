@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::disk::choice_site::ChoiceSite;
+use crate::disk::contents::Covered;
 use crate::disk::fault_budget::CorruptionMap;
 use crate::disk::tree::{InodeId, Tree};
 use crate::disk::{Disk, Disks, FileId};
@@ -113,7 +114,7 @@ impl Disks {
         let bad = good ^ if mask == good { mask.rotate_left(1) } else { mask };
 
         // Linux may write back a page and drop it at any time.
-        disk.write_back(kernel, &mut self.corruption, inode, u64::MAX, kernel.now);
+        disk.write_back(kernel, &mut self.corruption, inode, &Covered::ALL, kernel.now);
         disk.tree.file_mut(inode).contents.replace_byte(offset, [good, bad]);
         disk.log_fault(kernel, FaultFamily::BitRot, inode, &(offset..offset + 1));
         disk.failure = Failure::Flipped { inode, offset, original: Some([bad, good]) };
@@ -215,7 +216,7 @@ impl Disk {
         if self.journal.is_some() {
             file.contents.end_resize(&before);
         }
-        self.write_back(kernel, corruption, tail.inode, u64::MAX, kernel.now);
+        self.write_back(kernel, corruption, tail.inode, &Covered::ALL, kernel.now);
         self.commit_metadata();
     }
 

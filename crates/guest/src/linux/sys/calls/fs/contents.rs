@@ -160,6 +160,13 @@ pub(crate) fn sync(file: FileId, is_data_only: bool) -> Result<(), Errno> {
     }
 }
 
+pub(crate) fn sync_range(file: FileId, start: u64, end: u64) -> Result<(), Errno> {
+    match snapshot(file)?.contents {
+        Contents::Disk(handle) => ask_file(handle, FileRequest::SyncRange { start, end }).map(drop),
+        _ => sync(file, true),
+    }
+}
+
 pub(super) fn truncate(file: FileId, length: u64) -> Result<(), Errno> {
     let named = snapshot(file)?;
     if let Some(memory) = writable_memory(&named) {

@@ -154,7 +154,7 @@ pub(super) fn madvise(address: Ptr<u8>, length: u64, advice: i32) -> Result<(), 
     unsafe { machine::advise(address.address(), length, advice) }
 }
 
-/// Changed pages go to the disk before any request, so only the sync is left. It covers the whole file.
+/// Changed pages go to the disk before any request, so only the sync is left.
 pub(super) fn msync(address: Ptr<u8>, length: u64, flags: Flags) -> Result<(), Errno> {
     machine::check_mapped(address.address(), length)?;
     // SAFETY: this only checks the arguments, as the memory has no file of the machine to write to.
@@ -162,12 +162,19 @@ pub(super) fn msync(address: Ptr<u8>, length: u64, flags: Flags) -> Result<(), E
         forward_to_host(libc::SYS_msync, &[address.address(), length, flags.0.cast_unsigned().into()])
     }?;
     let synced = |mapping: &Mapping| mapping.is_shared && flags.has(libc::MS_SYNC);
-    let files: Vec<FileId> =
-        mappings(address.address(), length).into_iter().filter(synced).map(|it| it.file).collect();
+    let parts: Vec<Mapping> = mappings(address.address(), length).into_iter().filter(synced).collect();
+    let sync = |part: &Mapping| {
+        let offset = |address: u64| part.offset_at(address.clamp(part.memory.start, part.memory.end));
+        contents::sync_range(
+            part.file,
+            offset(address.address()),
+            offset(address.address().saturating_add(length)),
+        )
+    };
     // Another thread may unmap the files meanwhile.
-    with_files(|all| files.iter().for_each(|file| all.retain(*file)));
-    let result = files.iter().try_for_each(|file| contents::sync(*file, true));
-    with_files(|all| files.iter().for_each(|file| all.release(*file)));
+    with_files(|all| parts.iter().for_each(|part| all.retain(part.file)));
+    let result = parts.iter().try_for_each(sync);
+    with_files(|all| parts.iter().for_each(|part| all.release(part.file)));
     result
 }
 
