@@ -31,6 +31,7 @@ pub(super) enum ChoiceSite {
     CrashLengths,
     CrashSectors,
     CrashInFlight,
+    FreeBlocks,
 }
 
 impl ChoiceSite {

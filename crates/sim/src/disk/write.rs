@@ -120,11 +120,15 @@ impl Disk {
         }
         let mut reach =
             if is_full { allocated } else { allocated.saturating_add(self.free_bytes_min).min(end) };
+        // The rest of the last block is allocated already. A hole gets its blocks too: its write can come from a
+        // mapping, for which Linux would have raised SIGBUS before the program went on.
+        let contents = &self.tree.file(inode).contents;
+        let block_bytes = contents.page_bytes();
+        let owned = allocated.max(contents.len()).next_multiple_of(block_bytes);
+        let needed = end.saturating_sub(owned).div_ceil(block_bytes);
         if self.is_filled(kernel.now) {
-            // The rest of the last block is allocated already. A hole gets its blocks too: its write can come from a
-            // mapping, for which Linux would have raised SIGBUS before the program went on.
-            let contents = &self.tree.file(inode).contents;
-            reach = reach.min(allocated.max(contents.len()).next_multiple_of(contents.page_bytes()));
+            let free = if least < end { self.take_last_blocks(kernel, needed) } else { 0 };
+            reach = reach.min(owned + free * block_bytes);
         }
         self.free_bytes_min -= reach - allocated;
         if reach < end {

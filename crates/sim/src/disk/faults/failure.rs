@@ -20,25 +20,18 @@ pub(in crate::disk) enum Failure {
     None,
     /// A sync may fail. Each file has one chance, which grows with its dirty pages. So a checkpoint is as likely to fail
     /// as the log, which has a hundred syncs for each of those.
-    SyncPending {
-        is_certain: bool,
-        passed: BTreeSet<InodeId>,
-    },
+    SyncPending { is_certain: bool, passed: BTreeSet<InodeId> },
     /// `tail` is that of an append.
-    SyncFailed {
-        tail: Option<Tail>,
-    },
+    SyncFailed { tail: Option<Tail> },
     /// The server has been restarted after a failed sync, and its file still ends with the lost bytes.
     LostTail(Tail),
     Full {
         until: SimTime,
+        /// Whether the last free blocks are gone.
+        is_exhausted: bool,
     },
     /// `original` is `None` if the program has overwritten the byte.
-    Flipped {
-        inode: InodeId,
-        offset: u64,
-        original: Option<[u8; 2]>,
-    },
+    Flipped { inode: InodeId, offset: u64, original: Option<[u8; 2]> },
     /// With the files that the disk had.
     Lost(Box<Tree>),
 }
@@ -80,7 +73,7 @@ impl Disks {
     }
 
     pub(crate) fn fill(&mut self, node: NodeId, until: SimTime) {
-        self.nodes[node.0 as usize].failure = Failure::Full { until };
+        self.nodes[node.0 as usize].failure = Failure::Full { until, is_exhausted: false };
     }
 
     /// Prepares the wipe of the disk, so that it can be undone.
@@ -136,7 +129,7 @@ impl Disks {
         let disk = &mut self.nodes[node.0 as usize];
         assert!(!disk.is_up, "no file may be open during a repair");
         match std::mem::take(&mut disk.failure) {
-            Failure::Full { until } if kernel.now < until => disk.failure = Failure::Full { until },
+            full @ Failure::Full { until, .. } if kernel.now < until => disk.failure = full,
             Failure::SyncFailed { tail: Some(tail) } => disk.failure = Failure::LostTail(tail),
             Failure::LostTail(tail) if tail.is_in(&disk.tree) => {
                 disk.cut(kernel, &mut self.corruption, &tail);
@@ -221,7 +214,18 @@ impl Disk {
     }
 
     pub(in crate::disk) fn is_filled(&self, now: SimTime) -> bool {
-        matches!(self.failure, Failure::Full { until } if now < until)
+        matches!(self.failure, Failure::Full { until, .. } if now < until)
+    }
+
+    /// The number of blocks that a full disk still has for a write. The first write that needs several can get some.
+    pub(in crate::disk) fn take_last_blocks<E>(&mut self, kernel: &mut Kernel<E>, needed: u64) -> u64 {
+        match &mut self.failure {
+            Failure::Full { is_exhausted, .. } if needed > 1 && !*is_exhausted => {
+                *is_exhausted = true;
+                kernel.choices.pick(ChoiceFamily::Disk, ChoiceSite::FreeBlocks.of(self.node), needed)
+            }
+            _ => 0,
+        }
     }
 
     fn written_files(&self) -> BTreeMap<FileClass, Vec<InodeId>> {
