@@ -12,7 +12,7 @@ use crate::report::Timeline;
 use crate::report::decisions::decisions;
 use crate::report::last_steps::last_steps;
 use crate::report::output::{LastLine, NodeOutput, outputs};
-use crate::report::story::{Entry, story_text};
+use crate::report::story::{Entry, changed_files_text, story_text};
 use crate::report::words::{excerpt, file_names, node_name, printable, seconds};
 use crate::run::request::Outcome;
 
@@ -100,7 +100,7 @@ impl<'a> Explanation<'a> {
         let logs: Vec<String> =
             file_names(&self.outcome.nodes).iter().map(|name| format!("{name}.log")).collect();
         let mut files = vec![
-            ("report.txt".to_owned(), text.to_owned()),
+            ("report.txt".to_owned(), text.to_owned() + &changed_files_text(&self.timeline.story)),
             ("report.json".to_owned(), format!("{:#}\n", self.json(line, command, &logs))),
             ("timeline.html".to_owned(), self.timeline.to_html()),
         ];

@@ -1,6 +1,6 @@
 //! Describes how nodes went down, and which data they lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
 
@@ -66,10 +66,10 @@ pub(super) fn entries<'a>(log: &'a FaultLog, names: &Names<'_>) -> (Vec<Entry>, 
             (Happened::CacheKept, Some(outage)) if outage.manner == Manner::PowerCut => {
                 outage.manner = Manner::Kill;
             }
-            (Happened::Undone(path, state), Some(outage)) => {
+            (Happened::Undone(path, state), Some(outage)) if has_name(&path.to_string_lossy()) => {
                 outage.undone.entry(*state).or_default().push(path.display().to_string());
             }
-            (Happened::TornPage(path, offset), Some(outage)) => {
+            (Happened::TornPage(path, offset), Some(outage)) if has_name(&path.to_string_lossy()) => {
                 outage.torn.entry(path).or_default().push(*offset);
             }
             _ => {}
@@ -108,7 +108,8 @@ fn entry(group: &[Outage<'_>], names: &Names<'_>) -> Entry {
     let is_severe = has_loss || (group.len() > 1 && first.kind() == Kind::Crash);
     // A run that stops at the last node's event includes all of them.
     let last = &group[group.len() - 1];
-    Entry { details, is_severe, ..Entry::new(last.start, first.kind(), nodes, text) }
+    let changed_files = group.iter().flat_map(|outage| outage.changed_files(names)).collect();
+    Entry { details, changed_files, is_severe, ..Entry::new(last.start, first.kind(), nodes, text) }
 }
 
 impl Manner {
@@ -156,7 +157,9 @@ impl<'a> Outage<'a> {
             FaultFamily::LostName => {}
             FaultFamily::TornWrite | FaultFamily::CrashGarbage | FaultFamily::LatentError => {
                 let Some((path, range)) = fault.file_range() else { return false };
-                self.ranges.entry((path, fault.family)).or_default().push(range);
+                if has_name(path) {
+                    self.ranges.entry((path, fault.family)).or_default().push(range);
+                }
             }
             _ => return false,
         }
@@ -184,6 +187,13 @@ impl<'a> Outage<'a> {
         self.manner.text(names, &[self.node], &during)
     }
 
+    fn changed_files(&self, names: &Names<'_>) -> Vec<String> {
+        let mut paths: BTreeSet<String> = self.undone.values().flatten().cloned().collect();
+        paths.extend(self.ranges.keys().map(|(path, _)| (*path).to_owned()));
+        paths.extend(self.torn.keys().map(|path| path.display().to_string()));
+        paths.iter().map(|path| format!("{}: {path}", names.of(self.node))).collect()
+    }
+
     /// One sentence for each lost call, each kind of undone change, and one for each file with changed bytes.
     fn losses(&self) -> Vec<String> {
         let undone = self.undone.iter().map(|(state, paths)| {
@@ -207,6 +217,11 @@ impl<'a> Outage<'a> {
         });
         self.lost_calls.iter().cloned().chain(undone).chain(changed).chain(torn).collect()
     }
+}
+
+/// The disk calls an unlinked file by its number, such as `#27`. No program can read it after the crash.
+fn has_name(path: &str) -> bool {
+    path.strip_prefix('#').is_none_or(|number| number.parse::<u32>().is_err())
 }
 
 fn bytes_text(path: &str, family: FaultFamily, ranges: &[Range<u64>]) -> String {

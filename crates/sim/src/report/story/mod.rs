@@ -17,7 +17,7 @@ use crate::kernel::fault_log::{FaultFamily, FaultLog};
 use crate::kernel::time::SimTime;
 use crate::report::words::{Names, duration, node_name};
 
-pub(super) use text::story_text;
+pub(super) use text::{changed_files_text, story_text};
 
 /// One sentence of the story. Its texts are not escaped.
 #[derive(Clone, Debug)]
@@ -32,6 +32,8 @@ pub(super) struct Entry {
     pub(super) text: String,
     /// The effects, such as the data that a crash loses.
     pub(super) details: Vec<String>,
+    /// Each path that a crash has changed, with its node.
+    pub(super) changed_files: Vec<String>,
     /// Whether data was lost, or several nodes crashed. A shortened story prefers such entries.
     pub(super) is_severe: bool,
 }
@@ -81,7 +83,17 @@ impl Entry {
 
     fn new(start: &Incident, kind: Kind, nodes: Vec<NodeId>, text: String) -> Self {
         let Incident { time, event, .. } = *start;
-        Self { time, until: None, event, kind, nodes, text, details: Vec::new(), is_severe: false }
+        Self {
+            time,
+            until: None,
+            event,
+            kind,
+            nodes,
+            text,
+            details: Vec::new(),
+            changed_files: Vec::new(),
+            is_severe: false,
+        }
     }
 
     pub(super) fn to_json(&self, nodes: &[String]) -> Value {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use super::{Entry, Kind};
-use crate::report::words::{counted, excerpt, list, seconds};
+use crate::report::words::{counted, excerpt, list, printable, seconds};
 
 pub(in crate::report) fn story_text(story: &[Entry]) -> String {
     let (minor, major): (Vec<&Entry>, Vec<&Entry>) = story.iter().partition(|entry| entry.is_minor());
@@ -35,6 +35,17 @@ pub(in crate::report) fn story_text(story: &[Entry]) -> String {
         write_entry(&mut text, entry, "");
     }
     text
+}
+
+/// Each file that a crash has changed. Unlike the story, this list is never shortened.
+pub(in crate::report) fn changed_files_text(story: &[Entry]) -> String {
+    let mut text = String::new();
+    for entry in story {
+        for file in &entry.changed_files {
+            let _ = writeln!(text, "  {:>9}  {}", seconds(entry.time), printable(file));
+        }
+    }
+    if text.is_empty() { text } else { format!("  files that crashes have changed:\n{text}") }
 }
 
 /// The indexes of the entries to show: the first ones, the last ones, and the most important ones between them.
