@@ -29,6 +29,8 @@ pub struct Service {
     pub syncs_changes: bool,
     /// Whether the container has an init process, so that the program is not process 1.
     pub has_init: bool,
+    /// Is added to the id of the first process, so that it differs from those of an earlier boot.
+    pub process_id_offset: u32,
     /// Qualifies the host name in `/etc/hosts`.
     pub domain_name: Option<String>,
     /// The limit on the memory of all its processes. The run is abandoned beyond it.
@@ -67,6 +69,8 @@ pub enum Bind {
     System(PathBuf),
     /// Files of a checkout. They belong to the node's user, and have a constant time.
     Project(PathBuf),
+    /// Files that belong to the node's user, and keep their times.
+    Own(PathBuf),
     /// An empty directory of the node's user, with this mode.
     Empty(u32),
     /// No entry.

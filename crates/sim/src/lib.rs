@@ -157,6 +157,16 @@ pub mod command {
     pub use crate::scenario::supervisor::{Supervision, Supervisor};
 }
 
+/// The interface for `samestep crash`. samestep-cli pins this crate's version.
+#[doc(hidden)]
+pub mod crash {
+    pub use crate::campaign::command::crash::{map_in_order, run_once, write_failures};
+    pub use crate::disk::recording::snapshot::{Footprint, Snapshot};
+    pub use crate::disk::recording::walk::Walk;
+    pub use crate::disk::recording::{Action, Fill, Recording, Step};
+    pub use crate::disk::{CrashState, FileState, Plan, Reach, Scope};
+}
+
 /// The simulation engine: worlds, simulated time, events and traces.
 pub mod sim {
     #[doc(no_inline)]

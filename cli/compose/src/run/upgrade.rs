@@ -76,7 +76,7 @@ fn has_no_files(bind: &Bind) -> bool {
     match bind {
         Bind::Empty(_) => true,
         Bind::System(directory) => directory.read_dir().is_ok_and(|mut entries| entries.next().is_none()),
-        Bind::Project(_) | Bind::Absent => false,
+        Bind::Project(_) | Bind::Own(_) | Bind::Absent => false,
     }
 }
 

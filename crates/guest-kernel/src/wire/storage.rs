@@ -238,6 +238,7 @@ pub enum Bind {
     System(Vec<u8>),
     /// A path of the machine. Its entries belong to the node's user, and have a constant time.
     Project(Vec<u8>),
+    Own(Vec<u8>),
     /// An empty directory of the node's user, with this mode.
     Empty(u32),
     /// No entry.

@@ -25,6 +25,7 @@ pub(crate) fn describe(
         let bind = match bind {
             service::Bind::System(path) => Bind::System(bytes(path)),
             service::Bind::Project(path) => Bind::Project(bytes(path)),
+            service::Bind::Own(path) => Bind::Own(bytes(path)),
             service::Bind::Empty(mode) => Bind::Empty(*mode),
             service::Bind::Absent => Bind::Absent,
         };
@@ -54,7 +55,7 @@ pub(crate) fn disk_path(path: &Path) -> Vec<u8> {
 /// The machine's path of an entry. It is empty if the entry has none.
 pub(crate) fn on_machine(root: &RootDirectory, path: &[u8]) -> PathBuf {
     let (top, rest) = match bind_of(root, path) {
-        Some((Bind::System(top) | Bind::Project(top), rest)) => (top, rest),
+        Some((Bind::System(top) | Bind::Project(top) | Bind::Own(top), rest)) => (top, rest),
         None if !root.path.is_empty() => (&root.path, path),
         _ => return PathBuf::new(),
     };
@@ -95,6 +96,7 @@ pub(crate) fn look_up(root: &RootDirectory, path: &[u8]) -> io::Result<Option<St
     let stat = Stat { length, modified, ..own(file_type, found.mode() & 0o7777) };
     Ok(Some(match (bind, root.permissions.get(path)) {
         (Some((Bind::Project(_), _)), _) => Stat { owner: None, modified: PROJECT_TIME, ..stat },
+        (Some((Bind::Own(_), _)), _) => Stat { owner: None, ..stat },
         (Some(_), _) => stat,
         (None, Some(&(owner, mode))) => Stat { owner: Some(owner), mode, ..stat },
         (None, None) => {

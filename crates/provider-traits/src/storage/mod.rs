@@ -287,6 +287,10 @@ pub trait File: Clone + 'static {
         None
     }
 
+    /// Notes that samestep-guest begins or ends the writes with the changed pages of mappings. No kill comes between them.
+    #[doc(hidden)]
+    fn note_mapped_writes(&self, _are_in_flight: bool) {}
+
     /// Syncs only the pages of a simulated file that overlap a range, for samestep-guest. `None` if the file cannot.
     #[doc(hidden)]
     fn simulated_range_sync(

@@ -189,8 +189,10 @@ impl Check {
     /// After the other runs, tries every crash point of the first `seeds` seeds. Default: 0.
     ///
     /// The crash points of a run are the calls that change a server's disk, and the end of the workload. Each gets
-    /// three runs, in which the crash loses all unsynced data, none of it, and a random part. The server boots again
-    /// after 1 ms, and the run continues for at least 5 s. The test needs no [`Chaos`](crate::Chaos) for this.
+    /// three runs, in which the crash loses all unsynced data, none of it, and a random part. It also gets one run
+    /// for each state that `samestep crash` enumerates, such as new directory entries without their data, or the loss
+    /// of one write. The server boots again after 1 ms,
+    /// and the run continues for at least 5 s. The test needs no [`Chaos`](crate::Chaos) for this.
     pub fn crash_points(self, seeds: usize) -> Self {
         Self { crash_point_seeds: seeds, ..self }
     }

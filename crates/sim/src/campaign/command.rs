@@ -1,6 +1,7 @@
 //! Searches and replays for the command `samestep`. They read no environment variable, and return data instead of
 //! panicking.
 
+pub(crate) mod crash;
 pub(crate) mod evidence;
 pub(crate) mod guard;
 mod message;

@@ -89,7 +89,13 @@ pub(crate) fn notes(report: &CampaignReport) -> String {
     match report.crash_points {
         None => {}
         Some(0) => output.push_str("no crash point was tried, because no server changed its disk\n"),
-        Some(count) => _ = writeln!(output, "{count} crash points were tried, each in {} ways", KINDS.len()),
+        Some(count) => {
+            _ = writeln!(
+                output,
+                "{count} crash points were tried, each in at least {} ways",
+                KINDS.len() + 1
+            );
+        }
     }
     for note in &report.notes {
         let _ = writeln!(output, "{note}");

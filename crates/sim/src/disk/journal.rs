@@ -207,18 +207,19 @@ impl Disk {
             transaction.map(|it| (it.records, it.synced_count)).unwrap_or_default();
         let site = ChoiceSite::CrashNames.of(self.node);
         let mut pick = |bound| kernel.choices.pick(ChoiceFamily::Disk, site, bound);
-        let kept_count = match (records.len() - synced_count) as u64 {
+        let planned =
+            kind.plan().map(|plan| records.len().saturating_sub(plan.lost_records).max(synced_count));
+        let kept_count = planned.unwrap_or_else(|| match (records.len() - synced_count) as u64 {
             count if count == 0 || kind == CrashKind::LosesAll => synced_count,
             _ if pick(3) == 0 => records.len(),
             count => records.len() - 1 - usize::try_from(pick(count)).expect("at most all records"),
-        };
+        });
         let mut changed: BTreeMap<InodeId, RangeSet> = BTreeMap::new();
         for record in records.split_off(kept_count).into_iter().rev() {
             match record.change {
                 Change::File(inode, record) if self.tree.has_file(inode) => {
-                    let stays_zeroed = || {
-                        kind != CrashKind::LosesAll && kernel.choices.pick(ChoiceFamily::Disk, site, 4) == 1
-                    };
+                    let stays_zeroed =
+                        || kind.is_drawn() && kernel.choices.pick(ChoiceFamily::Disk, site, 4) == 1;
                     self.tree.file_mut(inode).contents.undo(
                         record,
                         changed.entry(inode).or_default(),
@@ -234,6 +235,44 @@ impl Disk {
         }
         let mut kept = 0..records.last().map_or(0, |record| record.entry_count);
         self.tree.crash(|| kept.next().is_some())
+    }
+
+    /// Number of changes of metadata that a power cut can lose.
+    pub(super) fn unsynced_record_count(&self) -> usize {
+        match &self.journal {
+            Some(journal) => journal.transaction.as_ref().map_or(0, |it| it.records.len() - it.synced_count),
+            None => self.tree.change_count(),
+        }
+    }
+
+    /// A copy of the tree without the last of those changes, and the files whose contents differ in it.
+    pub(super) fn rolled_back(&self, lost_count: usize) -> (Tree, BTreeSet<InodeId>) {
+        let (mut tree, mut changed) = (self.tree.clone(), BTreeSet::new());
+        let mut entry_count = tree.change_count().saturating_sub(lost_count);
+        if let Some(Transaction { records, .. }) =
+            self.journal.as_ref().and_then(|it| it.transaction.as_ref())
+        {
+            let (kept, lost) = records.split_at(records.len() - lost_count);
+            entry_count = kept.last().map_or(0, |record| record.entry_count);
+            for record in lost.iter().rev() {
+                match &record.change {
+                    Change::File(inode, undo) if tree.has_file(*inode) => {
+                        tree.file_mut(*inode).contents.undo(undo.clone(), &mut RangeSet::default(), || false);
+                        changed.insert(*inode);
+                    }
+                    Change::Permissions(inode, before) => _ = tree.restore_permissions(*inode, *before),
+                    Change::File(..) | Change::Entries | Change::Durable => {}
+                }
+            }
+        }
+        if entry_count == tree.change_count() {
+            tree.commit();
+            tree.release_all();
+        } else {
+            let mut kept = 0..entry_count;
+            tree.crash(|| kept.next().is_some());
+        }
+        (tree, changed)
     }
 
     fn undo_permissions<E>(&mut self, kernel: &mut Kernel<E>, inode: InodeId, before: Permissions) {

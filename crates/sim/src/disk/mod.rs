@@ -25,6 +25,7 @@ pub(crate) mod medium;
 mod operation;
 mod perform;
 mod read;
+pub(crate) mod recording;
 mod sync;
 #[cfg(test)]
 mod tests;
@@ -59,6 +60,8 @@ use tree::{InodeId, Tree};
 
 pub use config::{CrashConfiguration, DiskFaultRates, StorageConfiguration};
 pub(crate) use crash::CrashKind;
+pub use crash::plan::{Plan, Reach};
+pub use crash::states::{FileState, Scope, State as CrashState};
 pub(crate) use direct::UserId;
 pub use direct::image::{DiskImage, Loss};
 pub use fault_budget::{DamageExtent, FaultBudget};
@@ -151,6 +154,7 @@ struct Disk {
     failure: Failure,
     /// Whether [`Self::failure`] has lost pages, which may still be in the cache.
     has_lost_pages: bool,
+    recorder: Option<Box<recording::Recorder>>,
 }
 
 /// An open file.
@@ -222,6 +226,7 @@ impl Disks {
             call_log: CallLog::default(),
             failure: Failure::None,
             has_lost_pages: false,
+            recorder: None,
         });
     }
 
@@ -591,6 +596,7 @@ impl Disk {
         if open.user_count == 0 {
             let inode = open.inode;
             *entry = None;
+            self.record_close(kernel.now, handle);
             self.journal_close(kernel, corruption, inode);
             self.tree.unuse_file(inode);
         }

@@ -247,6 +247,12 @@ impl Operations {
         self.free.push(id.slot);
     }
 
+    /// The operations of `node` that are in flight.
+    pub(super) fn in_flight(&self, node: NodeId) -> impl Iterator<Item = &Operation> {
+        let all = self.slots.iter().filter_map(|slot| slot.operation.as_ref());
+        all.filter(move |it| it.node == node && matches!(it.state, State::InFlight { .. }))
+    }
+
     /// Removes an operation that exists.
     pub(super) fn remove(&mut self, id: OperationId) -> Operation {
         let operation = self.take(id).expect("only an operation that exists can be removed");

@@ -32,10 +32,14 @@ impl Disk {
         self.tree.user = operation.user.map(|user| Arc::clone(&self.users[user.0 as usize]));
         let action = self.journal_before(kernel, corruption, &operation.request);
         let creates = kernel.faults.is_keeping() && self.creates(&operation.request);
+        let before = self.recorder.is_some().then(|| self.before_call(operation));
         let outcome = self.operate(kernel, corruption, operation);
         self.tree.user = None;
         self.journal_after(kernel.now, &operation.request, action.filter(|_| outcome.is_ok()));
         record(kernel, operation, &outcome);
+        if let Some(before) = before {
+            self.record_call(kernel.now, operation, before, &outcome);
+        }
         if kernel.faults.is_keeping() {
             if !operation.is_interrupted {
                 self.log_call(kernel.now, operation, creates, Some(&outcome));
@@ -149,9 +153,7 @@ impl Disk {
                 return self.write(kernel, &write, &operation.buffer).map(Response::Count);
             }
             Request::Sync { file, range, .. } => {
-                let contents = &self.tree.file(self.inode_of(*file)).contents;
-                let covered = contents.covered_by(operation.write_number, range.as_ref());
-                self.sync(kernel, corruption, *file, &covered)?;
+                self.sync(kernel, corruption, *file, operation.write_number, range.as_ref())?;
             }
             Request::Allocate { file, length } => {
                 self.allocate(kernel, *file, *length, operation.write_number)?;

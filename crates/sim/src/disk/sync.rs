@@ -1,6 +1,7 @@
 //! Syncs, which make written data durable, or lose it.
 
 use std::io;
+use std::ops::Range;
 
 use super::contents::{Covered, Flushed, WriteEffect};
 use super::faults::DiskFault;
@@ -19,9 +20,9 @@ impl Disk {
         kernel: &mut Kernel<E>,
         corruption: &mut CorruptionMap,
         file: FileId,
-        covered: &Covered,
+        write: u64,
+        range: Option<&Range<u64>>,
     ) -> io::Result<()> {
-        let write = covered.write;
         let inode = self.inode_of(file);
         let handle = self.handle_mut(file).expect("a file must stay open while it is in use");
         if handle.is_poisoned {
@@ -41,7 +42,8 @@ impl Disk {
         if self.fails_sync_once(kernel, file, write) {
             return Err(io::Error::other(DiskFault::Sync));
         }
-        self.write_back(kernel, corruption, inode, covered, kernel.now);
+        let covered = self.tree.file(inode).contents.covered_by(write, range);
+        self.write_back(kernel, corruption, inode, &covered, kernel.now);
         if has_earlier_error { Err(io::Error::other(DiskFault::Sync)) } else { Ok(()) }
     }
 

@@ -130,6 +130,9 @@ impl Disk {
             let free = if least < end { self.take_last_blocks(kernel, needed) } else { 0 };
             reach = reach.min(owned + free * block_bytes);
         }
+        if let Some(free) = self.recorder.as_mut().and_then(|recorder| recorder.allocate(needed)) {
+            reach = reach.min(owned + free * block_bytes);
+        }
         self.free_bytes_min -= reach - allocated;
         if reach < end {
             self.log_fault(kernel, FaultFamily::NoSpace, inode, &(reach..end));

@@ -116,6 +116,8 @@ pub(crate) struct CrashPoints {
     /// The number of the call to stop at, from 1.
     pub(crate) wanted: u64,
     pub(crate) hit: Option<NodeId>,
+    /// Number of enumerated states at the crash, if it had one of them.
+    pub(crate) state_count: usize,
     pub(crate) waker: Option<Waker>,
 }
 

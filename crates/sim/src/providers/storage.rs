@@ -338,6 +338,12 @@ impl File for SimFile {
         Some(Box::pin(done(Ok(self.call(|file| Request::Sync { file, is_data_only: true, range })))))
     }
 
+    fn note_mapped_writes(&self, are_in_flight: bool) {
+        enter(self.open.boot_id.world, |core| {
+            core.disks.record_mapped_writes(self.open.file.node, core.kernel.now, are_in_flight);
+        });
+    }
+
     fn simulated_layout(&self, window_bytes: u64) -> Option<Layout> {
         // The replay lines of earlier versions count a read for each window.
         enter(self.open.boot_id.world, |core| {

@@ -72,6 +72,8 @@ pub(crate) struct RunReport {
     pub(crate) decisions: u64,
     /// Number of calls that changed the disks of servers during the workload.
     pub(crate) disk_calls: u64,
+    /// Number of enumerated states at its crash point, if it had one of them.
+    pub(crate) crash_states: usize,
     pub(crate) has_ext4: bool,
     /// Whether a power cut has torn a page on ext4.
     pub(crate) has_torn_page: bool,
@@ -325,6 +327,7 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
         code_sites: core.programs.sites.seen.clone(),
         decisions: core.kernel.choices.made(),
         disk_calls: core.kernel.triggers.crash_points.passed,
+        crash_states: core.kernel.triggers.crash_points.state_count,
         has_ext4: core.disks.model != DiskModel::Posix,
         has_torn_page: core.disks.has_torn_page(),
         has_programs: core.programs.has_hosts(),

@@ -48,6 +48,7 @@ pub(crate) trait File {
     fn metadata(&self) -> BoxFuture<io::Result<Metadata>>;
     fn set_attributes(&self, attributes: Attributes) -> BoxFuture<io::Result<()>>;
     fn simulated_layout(&self, window_bytes: u64) -> Option<Layout>;
+    fn note_mapped_writes(&self, are_in_flight: bool);
 }
 
 impl<T: traits::StorageProvider> Storage for T {
@@ -168,5 +169,9 @@ impl<T: traits::File> File for T {
 
     fn simulated_layout(&self, window_bytes: u64) -> Option<Layout> {
         self.simulated_layout(window_bytes)
+    }
+
+    fn note_mapped_writes(&self, are_in_flight: bool) {
+        self.note_mapped_writes(are_in_flight);
     }
 }

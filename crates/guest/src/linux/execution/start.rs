@@ -288,7 +288,7 @@ fn identity(settings: &Settings, host: &Host, account: Account) -> Result<Identi
         root_owns_shares: settings.user.is_some(),
         cpu_count,
         kernel_release,
-        first_process,
+        first_process: first_process + settings.service.process_id_offset,
         has_init: first_process == AFTER_DOCKER_INIT,
         is_service: settings.service.is_compose,
         domain_name: settings.service.domain_name.clone(),

@@ -54,14 +54,18 @@ impl OpenFiles {
         self.open.take();
     }
 
-    pub(super) async fn write_back(&self, changes: Vec<WriteBack>, providers: &Providers) {
-        for WriteBack { file, offset, bytes } in changes {
+    pub(super) async fn write_back(&self, mut changes: Vec<WriteBack>, providers: &Providers) {
+        changes.retain(|change| self.open.borrow().contains_key(&change.file));
+        let last = changes.len().saturating_sub(1);
+        for (index, WriteBack { file, offset, bytes }) in changes.into_iter().enumerate() {
             let Some((file, inode, route)) = self.open.borrow().get(&file).cloned() else { continue };
             if route.is_shared {
                 let text = "a service changes a file of a shared volume through `mmap`, which the mappings of other services do not show. A failure may come from that; for SQLite, turn WAL mode off";
                 providers.warn(text, text);
             }
+            file.note_mapped_writes(true);
             let (mut result, _) = file.write_all_at(bytes.into_vec(), offset).await;
+            file.note_mapped_writes(index < last);
             if route.syncs && result.is_ok() {
                 result = file.sync_data().await;
             }

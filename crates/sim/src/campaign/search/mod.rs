@@ -313,17 +313,25 @@ impl Campaign<'_> {
             let calls = scenario.run(&Request::of_seed(seed)).report.disk_calls;
             // The last crash point is the end of the workload.
             let points = if calls == 0 { 0 } else { usize::try_from(calls + 1).unwrap_or(usize::MAX) };
-            let replay = |index: usize| {
-                let point =
-                    CrashPoint { call: (index / KINDS.len() + 1) as u64, kind: (index % KINDS.len()) as u64 };
-                Replay { seed, config: None, tape: Some(point.tape()) }
-            };
             let before = *self.report.crash_points.get_or_insert(0);
-            let run = |index: usize| timed(scenario, &replay(index).request(), false, None);
-            run_in_order(points.saturating_mul(KINDS.len()), plan.jobs, run, |index, (outcome, cost)| {
-                self.report.crash_points = Some(before + index / KINDS.len() + 1);
-                flow = self.take(outcome, cost, &replay(index), false);
-                progress.report_crash_points(seed, index / KINDS.len() + 1, points);
+            let run = |index: usize| {
+                // The run of the first enumerated state counts the others.
+                let (mut runs, mut state_count) = (Vec::new(), 1);
+                while runs.len() < KINDS.len() + state_count {
+                    let point = CrashPoint { call: index as u64 + 1, kind: runs.len() as u64 };
+                    let replay = Replay { seed, config: None, tape: Some(point.tape()) };
+                    let (outcome, cost) = timed(scenario, &replay.request(), false, None);
+                    state_count = state_count.max(outcome.report.crash_states);
+                    runs.push((outcome, cost, replay));
+                }
+                runs
+            };
+            run_in_order(points, plan.jobs, run, |index, runs| {
+                self.report.crash_points = Some(before + index + 1);
+                flow = runs
+                    .into_iter()
+                    .try_for_each(|(outcome, cost, replay)| self.take(outcome, cost, &replay, false));
+                progress.report_crash_points(seed, index + 1, points);
                 flow
             });
             flow?;

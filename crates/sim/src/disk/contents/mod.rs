@@ -1,5 +1,6 @@
 //! The bytes of one file: the medium, and a cache of sectors that were written but not synced.
 
+mod fate;
 mod range_set;
 mod undo;
 mod writeback;
@@ -11,12 +12,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::disk::medium::{CHUNK_BYTES, Media};
 
+pub(super) use fate::Fate;
 pub(super) use range_set::RangeSet;
 pub(super) use undo::Undo;
 use writeback::DirtyPages;
 
 /// The contents of a file, as the program sees them and as they are on the medium.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Contents {
     sector_bytes: usize,
     media: Media,

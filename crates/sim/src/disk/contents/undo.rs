@@ -7,7 +7,7 @@ use super::{BufferPool, Cached, Contents, RangeSet};
 use crate::disk::medium::Media;
 
 /// A change of a file, with the state before it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(in crate::disk) enum Undo {
     /// A write extended the file, or was the first to these pages.
     Write { size: Size, pages: Vec<u64> },
@@ -27,7 +27,7 @@ pub(in crate::disk) struct Size {
 }
 
 /// The part of a file that a truncation to `len` removes.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(in crate::disk) struct Tail {
     len: u64,
     media: Media,

@@ -7,7 +7,7 @@ use super::undo::Undo;
 use super::{Cached, Contents, Covered, Flushed, WriteEffect};
 
 /// The state of a file that only ext4 needs.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct DirtyPages {
     /// The pages that have no written extent yet. Without one, a page reads as zeros after a power cut.
     pub(super) unwritten: BTreeSet<u64>,
@@ -18,7 +18,7 @@ pub(super) struct DirtyPages {
 }
 
 /// The state of a file before a write.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct LoggedWrite {
     number: u64,
     len: u64,

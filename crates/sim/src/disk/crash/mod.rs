@@ -2,7 +2,9 @@
 
 pub(super) mod losses;
 mod pages;
+pub(super) mod plan;
 pub(super) mod shared;
+pub(super) mod states;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -23,6 +25,7 @@ use crate::kernel::trace::DiskOperation;
 use crate::random::choice::ChoiceFamily;
 
 use pages::{Tearing, WrittenPages};
+use plan::Plan;
 
 /// The effect of a crash on unsynced data. It is drawn once per crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +38,18 @@ pub(crate) enum CrashKind {
     Mixed,
     /// Like [`Self::Mixed`], but files keep their new lengths, and each sector of a write is decided separately.
     Torn,
+    /// Nothing is drawn, and the calls in flight have no effect.
+    Planned(Plan),
+}
+
+impl CrashKind {
+    pub(super) const fn plan(self) -> Option<Plan> {
+        if let Self::Planned(plan) = self { Some(plan) } else { None }
+    }
+
+    pub(super) const fn is_drawn(self) -> bool {
+        matches!(self, Self::Mixed | Self::Torn)
+    }
 }
 
 /// The state of a file after a crash.
@@ -75,7 +90,8 @@ impl Disk {
             return;
         }
         let site = ChoiceSite::CrashInFlight.of(self.node);
-        match kernel.choices.pick(ChoiceFamily::Disk, site, 3) {
+        let is_planned = matches!(self.next_crash, Some(CrashKind::Planned(_)));
+        match if is_planned { 1 } else { kernel.choices.pick(ChoiceFamily::Disk, site, 3) } {
             0 => drop(self.perform(kernel, corruption, operation)),
             1 => kernel.incident(Some(self.node), || Happened::CallLost { is_partial: false }),
             _ => {
@@ -150,6 +166,9 @@ impl Disk {
         let (node, site) = (self.node, ChoiceSite::CrashNames.of(self.node));
         let lost = if self.journal.is_some() {
             self.crash_journal(kernel, kind)
+        } else if let Some(plan) = kind.plan() {
+            let mut kept = plan.lost_records..self.tree.change_count();
+            self.tree.crash(|| kept.next().is_some())
         } else {
             self.tree.crash(|| {
                 kind != CrashKind::LosesAll && kernel.choices.pick(ChoiceFamily::Disk, site, 2) == 0
@@ -186,7 +205,9 @@ impl Disk {
         kind: CrashKind,
     ) {
         let before = self.tree.file(inode).contents.len();
-        let (mut left, extents) = if self.journal.is_some() {
+        let (mut left, extents) = if let Some(plan) = kind.plan() {
+            Survivor::planned(&self.tree.file(inode).contents, plan.fate_of(inode), self.journal.is_some())
+        } else if self.journal.is_some() {
             self.crash_pages(kernel, inode, kind)
         } else {
             (self.crash_sectors(kernel, inode, kind), BTreeSet::new())
@@ -297,7 +318,7 @@ impl Disk {
             // An extent is marked as written only after its data has arrived.
             let is_safe =
                 cached.effect == WriteEffect::Lost || contents.is_unwritten(contents.page_of(*sector));
-            if range.start >= left.len || kind == CrashKind::LosesAll || is_safe {
+            if range.start >= left.len || !kind.is_drawn() || is_safe {
                 continue;
             }
             if kernel.choices.happens(ChoiceFamily::Disk, site, chances.noise)

@@ -75,7 +75,9 @@ impl Disks {
             return Err(is_gone());
         }
         (disk.tree.now, disk.free_bytes_min) = (now, 0);
-        disk.tree.preload(path, contents, attributes)
+        let next_inode = disk.tree.next_inode;
+        disk.tree.preload(path, contents, attributes)?;
+        disk.record_preload(next_inode, path, contents, attributes)
     }
 
     fn as_root<R>(&mut self, node: NodeId, read: impl FnOnce(&Tree) -> R) -> R {

@@ -13,16 +13,16 @@ use super::InodeId;
 use crate::disk::contents::Contents;
 use crate::kernel::time::SimTime;
 
-pub(super) type Entries = BTreeMap<OsString, InodeId>;
+pub(in crate::disk) type Entries = BTreeMap<OsString, InodeId>;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Inode {
     Dir { entries: Entries, durable: Entries, stat: Stat },
     File(FileInode),
 }
 
 /// An inode that is not a directory.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(in crate::disk) struct FileInode {
     pub(in crate::disk) contents: Contents,
     /// Number of open handles, locks and operations in flight. The file is kept for them even if it has no name.
@@ -48,7 +48,7 @@ pub(super) enum Kind {
 
 /// Permissions, times and link count. Only the ext4 model rolls back permissions in a power cut, and none rolls back
 /// times.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Stat {
     pub(super) mode: u32,
     /// `None` if it was created without a user.

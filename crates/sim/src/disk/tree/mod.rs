@@ -31,10 +31,10 @@ pub(super) type Permissions = (u32, Option<Owner>);
 /// A directory, and a name in it.
 type Name = (InodeId, OsString);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Tree {
     inodes: BTreeMap<InodeId, Inode>,
-    next_inode: InodeId,
+    pub(super) next_inode: InodeId,
     pub(super) numbers: Numbers,
     /// Changes of names that are not durable yet, oldest first.
     changes: Vec<Change>,
@@ -223,6 +223,33 @@ impl Tree {
         paths
     }
 
+    /// The entries below `top`, in no specified order. All hard links to a file have the same inode.
+    pub(super) fn below(&self, top: &Path) -> Vec<(PathBuf, InodeId)> {
+        let mut found = Vec::new();
+        let mut to_visit = Vec::from_iter(self.peek(top).map(|inode| (top.to_owned(), inode)));
+        while let Some((path, directory)) = to_visit.pop() {
+            for (name, inode) in self.entries(directory).into_iter().flatten() {
+                to_visit.extend(self.is_directory(*inode).then(|| (path.join(name), *inode)));
+                found.push((path.join(name), self.resolve(*inode)));
+            }
+        }
+        found
+    }
+
+    /// As [`Self::find`], but needs no permission.
+    pub(super) fn peek(&self, path: &Path) -> Option<InodeId> {
+        let entry =
+            path.iter().try_fold(ROOT, |directory, name| self.entries(directory).ok()?.get(name).copied());
+        entry.map(|inode| self.resolve(inode))
+    }
+
+    pub(super) fn link_target(&self, inode: InodeId) -> Option<&Path> {
+        match &self.inodes[&inode] {
+            Inode::File(FileInode { kind: Kind::Symlink(target), .. }) => Some(target),
+            _ => None,
+        }
+    }
+
     /// The inode that the entry at `path` names. For a hard link, this is the alias.
     fn find_entry(&self, path: &Path) -> io::Result<InodeId> {
         path.iter().try_fold(ROOT, |directory, name| {
@@ -256,7 +283,7 @@ impl Tree {
         self.inodes.get_mut(&inode).expect("an inode is kept while it has a name or a user").stat_mut()
     }
 
-    fn entries(&self, dir: InodeId) -> io::Result<&Entries> {
+    pub(super) fn entries(&self, dir: InodeId) -> io::Result<&Entries> {
         match &self.inodes[&dir] {
             Inode::Dir { entries, .. } => Ok(entries),
             Inode::File(_) => Err(ErrorKind::NotADirectory.into()),

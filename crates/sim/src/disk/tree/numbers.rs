@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::InodeId;
 
 /// An inode has the number after its id, unless it has reused another one. Only regular files do that.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(in crate::disk) struct Numbers {
     pub(in crate::disk) are_reused: bool,
     reused: BTreeMap<InodeId, u64>,

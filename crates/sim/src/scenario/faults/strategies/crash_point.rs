@@ -23,7 +23,7 @@ pub(crate) struct CrashPoint {
     /// The number of the call among those of all servers, from 1. After the last call, all servers crash at the end of
     /// the workload. 0 means no crash.
     pub(crate) call: u64,
-    /// An index in [`KINDS`].
+    /// An index in [`KINDS`]. The numbers after those select the enumerated states of the disk.
     pub(crate) kind: u64,
 }
 
@@ -79,16 +79,27 @@ impl CrashPoint {
 
     async fn crash(self, cluster: &Cluster, nodes: &[NodeId]) {
         let Some(time) = cluster.world().as_ref().map(SimTimeProvider::new) else { return };
-        let kind = usize::try_from(self.kind).ok().and_then(|kind| KINDS.get(kind)).unwrap_or(&KINDS[0]);
+        let kind = usize::try_from(self.kind).unwrap_or(0);
+        if let Some((state, world)) = kind.checked_sub(KINDS.len()).zip(cluster.world()) {
+            enter(world.shared.id, |core| {
+                let is_last = core.kernel.triggers.crash_points.hit.is_none();
+                let counts = nodes
+                    .iter()
+                    .map(|node| core.disks.plan_next_crash(&mut core.kernel, *node, state, is_last));
+                core.kernel.triggers.crash_points.state_count = counts.max().unwrap_or(0);
+            });
+        }
         let indices: Vec<usize> = nodes.iter().filter_map(|node| cluster.index_of_node(*node)).collect();
-        let Some(undo) = apply(cluster, Fault::Crash(&indices, Some(*kind))).await else { return };
+        let Some(undo) = apply(cluster, Fault::Crash(&indices, KINDS.get(kind).copied())).await else {
+            return;
+        };
         time.sleep(DOWN_TIME).await;
         undo.now(cluster);
         time.sleep(RECOVERY_TIME).await;
     }
 }
 
-/// The effects that each crash point is tried with.
+/// The effects that each crash point is tried with, before its enumerated states.
 pub(crate) const KINDS: [CrashKind; 3] = [CrashKind::LosesAll, CrashKind::Clean, CrashKind::Mixed];
 const DOWN_TIME: Duration = Duration::from_millis(1);
 /// The run continues at least this long after the boot, so that the checks in the server's recovery run.

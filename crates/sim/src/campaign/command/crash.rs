@@ -1,0 +1,69 @@
+//! Runs, recordings and files of failures for `samestep crash`.
+
+use std::io;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+
+use samestep_provider_traits::simulator::Contents;
+use samestep_provider_traits::{Attributes, StorageProvider};
+
+use crate::campaign::check::test_scenario;
+use crate::campaign::parallel::run_in_order;
+use crate::disk::recording::snapshot::Snapshot;
+use crate::disk::recording::{Fill, Recording};
+use crate::report::FailureDirectory;
+use crate::run::request::{Request, Scenario};
+use crate::scenario::Test;
+use crate::scenario::context::SimContext;
+use crate::world::enter;
+
+/// Makes the run of a seed. Returns its first failure, and its warnings.
+pub fn run_once(seed: u64, define: &(dyn Fn(&mut Test) + Sync)) -> (Option<String>, Vec<String>) {
+    let outcome = test_scenario(define).run(&Request::of_seed(seed));
+    (outcome.failure().map(ToString::to_string), outcome.report.diagnostics.warnings.into_values().collect())
+}
+
+/// Calls `run` for each item, on `jobs` threads.
+pub fn map_in_order<I: Sync, T: Send>(items: &[I], jobs: usize, run: impl Fn(&I) -> T + Sync) -> Vec<T> {
+    let mut results = Vec::new();
+    let merge = |_, result| {
+        results.push(result);
+        ControlFlow::Continue(())
+    };
+    run_in_order(items.len(), jobs.min(items.len()), |index| run(&items[index]), merge);
+    results
+}
+
+/// Replaces the failures in `directory`. Each has files, by name and contents. Returns their directories.
+pub fn write_failures(directory: &Path, failures: &[Vec<(String, String)>]) -> io::Result<Vec<PathBuf>> {
+    let directory = FailureDirectory::for_search(directory.to_owned());
+    failures.iter().map(|files| directory.try_write(files)).collect()
+}
+
+#[doc(hidden)]
+impl SimContext {
+    /// Gives this node's unused disk the files of `start` and `files`, and records its calls. The test must have ext4.
+    pub fn begin_recording(
+        &self,
+        start: Option<&Snapshot>,
+        files: &[(&Path, &[u8])],
+        fill: Option<Fill>,
+    ) -> io::Result<()> {
+        enter(self.providers().boot_id.world, |core| core.disks.begin_recording(self.node(), start, fill));
+        let disk = self.storage().inodes().ok_or(io::ErrorKind::Unsupported)?;
+        files
+            .iter()
+            .try_for_each(|(path, bytes)| disk.preload(path, Contents::File(bytes), Attributes::default()))
+    }
+
+    /// Notes that the program has written `count` more bytes to standard output (0) or standard error (1).
+    pub fn record_output(&self, stream: usize, count: usize) {
+        enter(self.providers().boot_id.world, |core| {
+            core.disks.record_output(self.node(), core.kernel.now, stream, count);
+        });
+    }
+
+    pub fn end_recording(&self) -> Recording {
+        enter(self.providers().boot_id.world, |core| core.disks.end_recording(self.node(), core.kernel.now))
+    }
+}

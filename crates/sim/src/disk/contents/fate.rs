@@ -1,0 +1,128 @@
+//! The enumerated outcomes of a power cut for the dirty data of one file. The random models can draw each of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::{Cached, Contents, to_index};
+use crate::disk::medium::CHUNK_BYTES;
+
+/// A *unit* survives or is lost as a whole. It is a page on ext4, and otherwise a sector.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::disk) enum Fate {
+    Kept,
+    Lost,
+    /// The length survives, and the data does not.
+    OnlyLength,
+    /// The overwritten units survive, and the length does not.
+    OnlyOverwrites,
+    /// The length survives, with the units whose last write has this number.
+    OnlyWrite(u64),
+    /// All but those units survives.
+    WithoutWrite(u64),
+    /// All but the unit with this first dirty sector survives.
+    WithoutUnit(u64),
+    /// The file is as before this many of its last writes.
+    Before(usize),
+}
+
+impl Contents {
+    /// The fates that lose something. They cover the last `write_count` writes.
+    pub(in crate::disk) fn fates(&self, is_ext4: bool, write_count: usize) -> Vec<Fate> {
+        let mut writes: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
+        for unit in self.units(&self.dirty_data(0).sectors, is_ext4) {
+            writes.entry(last_write(unit)).or_default().push(unit[0].sector);
+        }
+        let mut fates = vec![Fate::Lost, Fate::OnlyLength, Fate::OnlyOverwrites];
+        fates.extend(writes.keys().next_back().copied().map(Fate::OnlyWrite));
+        for (write, units) in writes.iter().rev().take(write_count) {
+            fates.push(Fate::WithoutWrite(*write));
+            if let [others @ .., last] = &units[..]
+                && !others.is_empty()
+            {
+                fates.extend(
+                    others
+                        .iter()
+                        .take(write_count.min(UNITS_MAX))
+                        .chain([last])
+                        .copied()
+                        .map(Fate::WithoutUnit),
+                );
+            }
+        }
+        fates.extend((1..=self.earlier_lengths().len().min(write_count)).map(Fate::Before));
+        fates
+    }
+
+    /// The length and the dirty sectors that survive, in order.
+    pub(in crate::disk) fn surviving(&self, fate: Fate, is_ext4: bool) -> (u64, Vec<&Cached>) {
+        let dirty = self.dirty_data(if let Fate::Before(count) = fate { count } else { 0 });
+        let stored_len = if is_ext4 { self.durable_len } else { self.len_least };
+        let len = if matches!(fate, Fate::Lost | Fate::OnlyOverwrites) {
+            stored_len
+        } else {
+            stored_len.max(dirty.len)
+        };
+        let mut sectors = Vec::new();
+        // Adjacent new pages that were written in order share an extent, which loses only its end.
+        let mut gap: Option<&Cached> = None;
+        for unit in self.units(&dirty.sectors, is_ext4) {
+            let (first, page) = (unit[0], self.page_of(unit[0].sector));
+            let is_new = self.is_unwritten(page);
+            let is_chosen = match fate {
+                Fate::Kept | Fate::Before(_) => true,
+                Fate::Lost | Fate::OnlyLength => false,
+                Fate::OnlyOverwrites => !is_new,
+                Fate::OnlyWrite(write) => last_write(unit) == write,
+                Fate::WithoutWrite(write) => last_write(unit) != write,
+                Fate::WithoutUnit(sector) => first.sector != sector,
+            };
+            let follows_gap = gap
+                .is_some_and(|it| self.page_of(it.sector) + 1 == page && it.first_write <= first.first_write);
+            if is_chosen && !(is_new && follows_gap) && self.page_range(page).start < len {
+                sectors.extend(unit);
+            } else if is_new {
+                gap = Some(first);
+            }
+        }
+        (len, sectors)
+    }
+
+    /// The length after a power cut, and a hash of the bytes. The hash is 0 if all of them are zeros.
+    pub(in crate::disk) fn digest_after(&self, fate: Fate, is_ext4: bool) -> (u64, u64) {
+        let (len, sectors) = self.surviving(fate, is_ext4);
+        let offset_of = |cached: &Cached| cached.sector * self.sector_bytes as u64;
+        let whole = 0..len;
+        let dirty_chunks = sectors.iter().map(|cached| offset_of(cached) / CHUNK_BYTES);
+        let chunks: BTreeSet<u64> = self.media.chunks_in(&whole).chain(dirty_chunks).collect();
+        let mut sectors = sectors.into_iter().peekable();
+        let (mut buffer, mut hash) = (vec![0; to_index(CHUNK_BYTES)], 0_u64);
+        for start in chunks.into_iter().map(|chunk| chunk * CHUNK_BYTES) {
+            self.read_medium(start, &mut buffer);
+            while let Some(cached) = sectors.next_if(|cached| offset_of(cached) < start + CHUNK_BYTES) {
+                buffer[to_index(offset_of(cached) - start)..][..self.sector_bytes]
+                    .copy_from_slice(&cached.bytes);
+            }
+            let bytes = &buffer[..to_index(len.saturating_sub(start).min(CHUNK_BYTES))];
+            if bytes.iter().any(|byte| *byte != 0) {
+                hash = xxh3_64_with_seed(bytes, hash ^ start);
+            }
+        }
+        (len, hash)
+    }
+
+    fn units<'a, 'b>(
+        &self,
+        sectors: &'a [&'b Cached],
+        is_ext4: bool,
+    ) -> impl Iterator<Item = &'a [&'b Cached]> {
+        sectors.chunk_by(move |one, next| is_ext4 && self.page_of(one.sector) == self.page_of(next.sector))
+    }
+}
+
+fn last_write(unit: &[&Cached]) -> u64 {
+    unit.iter().map(|cached| cached.last_write).max().unwrap_or(0)
+}
+
+/// Of a long write, only this many first units and the last one are lost alone.
+const UNITS_MAX: usize = 16;

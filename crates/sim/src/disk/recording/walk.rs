@@ -1,0 +1,87 @@
+//! Repeats recorded calls on a disk without a program, and shows the states that a crash after each can leave.
+
+use super::snapshot::Snapshot;
+use super::{Event, Recording, SECTOR_BYTES};
+use crate::disk::crash::plan::{Plan, Reach};
+use crate::disk::crash::states::{Scope, State, States};
+use crate::disk::fault_budget::CorruptionMap;
+use crate::disk::operation::Operation;
+use crate::disk::{Disk, DiskDue, DiskModel, Disks, StorageConfiguration};
+use crate::kernel::fault_log::FaultLog;
+use crate::kernel::time::SimTime;
+use crate::kernel::trace::{Keep, Trace};
+use crate::kernel::{Kernel, NodeId};
+use crate::random::choice::Choices;
+
+/// One pass over a recording.
+#[derive(Debug)]
+pub struct Walk<'a> {
+    recording: &'a Recording,
+    event_count: usize,
+    kernel: Kernel<DiskDue>,
+    disk: Disk,
+    states: States,
+}
+
+impl<'a> Walk<'a> {
+    /// Begins before the first step.
+    pub fn new(recording: &'a Recording, scope: Scope) -> Self {
+        let mut kernel = Kernel::new(Choices::drawn(0), Trace::new(&Keep::Hash, false), FaultLog::counting());
+        let mut disks = Disks::new(StorageConfiguration::default().sector_bytes(SECTOR_BYTES));
+        disks.model = DiskModel::Ext4WholePages;
+        disks.node_added(&mut kernel, NodeId(0));
+        let mut disk = disks.nodes.remove(0);
+        disk.tree = recording.before.0.clone();
+        disk.users.clone_from(&recording.users);
+        Self { recording, event_count: 0, kernel, disk, states: States::new(scope) }
+    }
+
+    /// Goes forward to the end of the step with this index.
+    pub fn advance(&mut self, step: usize) {
+        let Self { recording, kernel, disk, states, .. } = self;
+        let (step, corruption) = (&recording.steps[step], &mut CorruptionMap::default());
+        for (time, event) in &recording.events[self.event_count..step.event_count] {
+            kernel.now = *time;
+            let call = match event {
+                Event::Close(handle) => {
+                    disk.release(kernel, corruption, *handle);
+                    continue;
+                }
+                Event::Call(call) => call,
+            };
+            let mut operation = Operation::new(disk.node, None, call.request.clone(), call.bytes.clone());
+            operation.user = call.user;
+            operation.write_number = call.write_number;
+            disk.tree.now = call.date;
+            disk.tree.next_inode = call.next_inode;
+            let outcome =
+                disk.hold(&mut operation).and_then(|()| disk.perform(kernel, corruption, &mut operation));
+            outcome.expect("a recorded call must succeed again");
+            if let Some(inode) = operation.inode.filter(|_| call.request.changes_file()) {
+                disk.tree.file_mut(inode).busy_until = *time;
+            }
+            states.invalidate(call.inode);
+        }
+        self.event_count = step.event_count;
+        kernel.now = SimTime::ZERO.after(step.time);
+        disk.catch_up(kernel, corruption);
+        states.invalidate(None);
+    }
+
+    /// The power cuts at this point. The first is [`Plan::KEEPS_ALL`].
+    pub fn plans(&mut self, reach: Reach) -> Vec<Plan> {
+        self.states.plans(&self.disk, reach)
+    }
+
+    /// The scope after one of them.
+    pub fn state(&mut self, plan: Plan) -> State {
+        self.states.after(&self.disk, plan)
+    }
+
+    /// The whole disk after one of them.
+    pub fn snapshot(&self, plan: Plan) -> Snapshot {
+        let mut tree = self.disk.tree_after(plan);
+        tree.next_inode = self.recording.before.0.next_inode;
+        Snapshot(tree)
+    }
+}
