@@ -1,5 +1,7 @@
 //! The command line.
 
+mod crash;
+
 use std::num::{NonZeroU64, NonZeroUsize};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,6 +9,8 @@ use std::time::Duration;
 use clap::{Args, Parser};
 use samestep_compose::Selection;
 use samestep_sim::command::ShrinkBudget;
+
+pub(crate) use crash::{CrashArgs, Fault, RESULTS};
 
 /// Finds bugs in a system of ordinary Linux programs, by deterministic simulation
 ///
@@ -21,6 +25,8 @@ pub(crate) enum Cli {
     /// Run the system once without faults, and print its logs
     #[command(after_help = UP_HELP)]
     Up(UpArgs),
+    /// Find the files that a kill, a power cut or a full disk corrupts in one command
+    Crash(CrashArgs),
     /// Run a failure again, and look at its files, calls and variables
     #[command(after_help = REPLAY_HELP)]
     Replay(ReplayArgs),
@@ -135,8 +141,8 @@ pub(crate) struct ReplayArgs {
     /// Write the files of all services to this new directory, with a Compose override for Docker
     #[arg(long, value_name = "DIRECTORY", group = "look")]
     pub(crate) export: Option<PathBuf>,
-    /// Print the system calls of this service's program, with their times and paths
-    #[arg(long, value_name = "SERVICE", group = "look")]
+    /// Print the system calls of this service's program, with their times and paths. After `samestep crash`, give no name, or `check`
+    #[arg(long, value_name = "SERVICE", group = "look", num_args = 0..=1, default_missing_value = "command")]
     pub(crate) strace: Option<String>,
     /// Debug this service's program in gdb, through all its restarts
     #[arg(long, value_name = "SERVICE", groups = ["look", "program"])]
@@ -183,6 +189,7 @@ fn report(text: &str) -> Result<PathBuf, &'static str> {
 
 const EXAMPLES: &str = "\
 Examples:
+  samestep crash -- sed -i s/old/new/ notes.txt
   samestep up
   samestep test compose.yaml --time 10m
   samestep replay sim-failures/1

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod args;
+mod crash;
 mod evidence;
 mod files;
 mod gdb;
@@ -34,6 +35,8 @@ fn main() -> ExitCode {
     let result = match Cli::parse() {
         Cli::Test(args) => search::run(&args),
         Cli::Up(args) => up::run(&args),
+        Cli::Crash(args) => crash::run(&args),
+        Cli::Replay(args) if crash::is_failure(&args.failure) => crash::replay(&args),
         Cli::Replay(args) => replay::run(args),
         Cli::Merge(args) => merge::run(&args),
         Cli::Check => unreachable!("lane-runner must take this subcommand"),

@@ -1,0 +1,95 @@
+//! Remembers the verdicts of the check, so that it runs once for all states that look equal to it.
+//!
+//! A check is deterministic. If it has passed or failed without a look at some files, it does the same whatever those contain.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use samestep_sim::crash::Footprint;
+
+use super::baseline::Baseline;
+use super::node::{Aftermath, Moment, OUTPUTS, Run};
+
+/// The cause of a failure. `None` is a pass.
+pub(super) type Verdict = Option<String>;
+
+pub(super) struct Judge<'a> {
+    baseline: &'a Baseline,
+    changed: BTreeSet<&'a Path>,
+    /// Those of the latest runs of the check.
+    footprints: Vec<Footprint>,
+    /// For each of them, by the digest of its entries.
+    verdicts: Vec<BTreeMap<(u64, Moment), Verdict>>,
+    /// Whether a check has looked at something that the command changes.
+    pub(super) has_seen_change: bool,
+}
+
+impl<'a> Judge<'a> {
+    pub(super) fn new(baseline: &'a Baseline) -> Self {
+        Self {
+            baseline,
+            changed: baseline.changed_paths(true),
+            footprints: Vec::new(),
+            verdicts: Vec::new(),
+            has_seen_change: false,
+        }
+    }
+
+    /// The crash must be one of the run without faults.
+    pub(super) fn recall(&self, aftermath: &Aftermath) -> Option<Verdict> {
+        let mut known =
+            aftermath.disk.digests(&self.footprints).into_iter().zip(&self.footprints).zip(&self.verdicts);
+        known.find_map(|((digest, footprint), verdicts)| {
+            verdicts.get(&(digest, seen_part(aftermath.moment, footprint))).cloned()
+        })
+    }
+
+    /// Returns the verdict of a run of the check.
+    pub(super) fn learn(&mut self, aftermath: &Aftermath, check: &Run) -> Verdict {
+        let footprint = &check.recording.footprint;
+        let digest_of = |aftermath: &Aftermath| aftermath.disk.digests(std::slice::from_ref(footprint))[0];
+        let digest = digest_of(aftermath);
+        self.has_seen_change = self.has_seen_change
+            || self.changed.iter().any(|path| footprint.contains(path))
+            || digest != aftermath.run.recording.before.digests(std::slice::from_ref(footprint))[0];
+        let verdict = (check.exit_code != Some(0))
+            .then(|| format!("{} {}", check.ending(), without_values(&error_line(check))));
+        // Another run has copied other files of the machine to its disk.
+        if std::sync::Arc::ptr_eq(&aftermath.run, &self.baseline.end.run) {
+            let known = self.footprints.iter().position(|it| it == footprint);
+            let mut verdicts = known.map_or_else(BTreeMap::new, |index| {
+                self.footprints.remove(index);
+                self.verdicts.remove(index)
+            });
+            verdicts.insert((digest, seen_part(aftermath.moment, footprint)), verdict.clone());
+            self.footprints.insert(0, footprint.clone());
+            self.verdicts.insert(0, verdicts);
+            self.footprints.truncate(FOOTPRINTS_MAX);
+            self.verdicts.truncate(FOOTPRINTS_MAX);
+        }
+        verdict
+    }
+}
+
+/// The line that most likely has the reason for a failure. Some runtimes print a stack or advice after it.
+pub(super) fn error_line(check: &Run) -> String {
+    let lines = check.last_lines();
+    let is_error = |line: &&String| {
+        !line.starts_with(' ') && ["error", "fatal"].iter().any(|word| line.to_lowercase().contains(word))
+    };
+    lines.iter().rfind(is_error).or(lines.last()).map(|line| line.trim().to_owned()).unwrap_or_default()
+}
+
+fn seen_part(moment: Moment, footprint: &Footprint) -> Moment {
+    let output = [0, 1]
+        .map(|index| if footprint.contains(OUTPUTS[index].as_ref()) { moment.output[index] } else { 0 });
+    Moment { output, ..moment }
+}
+
+/// Leaves out the words with digits, such as offsets and hashes.
+fn without_values(line: &str) -> String {
+    let words = line.split(|letter: char| letter.is_whitespace() || letter.is_control());
+    words.filter(|word| !word.is_empty() && !word.contains(char::is_numeric)).collect::<Vec<_>>().join(" ")
+}
+
+const FOOTPRINTS_MAX: usize = 32;

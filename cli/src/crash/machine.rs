@@ -1,0 +1,260 @@
+//! The files, the variables and the user that the command gets from this machine.
+//!
+//! A node reads these files in place, and copies each to its own disk before a change.
+
+use std::collections::BTreeMap;
+use std::env;
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::Read;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Component, Path, PathBuf};
+
+use samestep_guest::service::Bind;
+
+use super::subject::Subject;
+use crate::Result;
+
+pub(super) struct Machine {
+    pub(super) binds: BTreeMap<PathBuf, Bind>,
+    pub(super) variables: BTreeMap<OsString, OsString>,
+    pub(super) user_id: u32,
+}
+
+impl Machine {
+    pub(super) fn new(subject: &Subject) -> Result<Self> {
+        let directory = &subject.directory;
+        if !is_bindable(directory) {
+            return Err(format!(
+                "a node has its own {}: run the command in another directory",
+                directory.display()
+            )
+            .into());
+        }
+        let links = scan(subject)?;
+        let mut machine = Self {
+            binds: SYSTEM
+                .iter()
+                .filter(|path| Path::new(path).exists())
+                .map(|path| (path.into(), Bind::System(path.into())))
+                .collect(),
+            variables: variables(subject),
+            user_id: fs::metadata("/proc/self")?.uid(),
+        };
+        machine.binds.insert(directory.clone(), Bind::Own(directory.clone()));
+        for share in &subject.shares {
+            let target =
+                share.canonicalize().map_err(|error| format!("cannot share {}: {error}", share.display()))?;
+            if !is_bindable(&target) {
+                return Err(format!("a node has its own {}: share another path", target.display()).into());
+            }
+            machine.add(share);
+            machine.add_program(&share.join("bin/python3"));
+        }
+        for path in LOCATIONS
+            .iter()
+            .filter_map(env::var_os)
+            .flat_map(|value| env::split_paths(&value).collect::<Vec<_>>())
+        {
+            machine.add(&directory.join(path));
+        }
+        machine.add_tools(subject);
+        for link in links {
+            machine.add_program(&link);
+        }
+        let own_temporary: PathBuf = env::temp_dir().components().collect();
+        for path in ["/tmp".into(), "/var/tmp".into(), "/run".into(), own_temporary] {
+            if is_bindable(&path) && !machine.shows(&path) {
+                machine.binds.insert(path, Bind::Empty(0o1777));
+            }
+        }
+        for path in subject.hidden.iter().filter(|path| !directory.starts_with(path)) {
+            machine.binds.entry(path.clone()).or_insert(Bind::Absent);
+        }
+        Ok(machine)
+    }
+
+    /// Adds the directories of `PATH`, and the programs and files that the command or the check names.
+    fn add_tools(&mut self, subject: &Subject) {
+        let directory = &subject.directory;
+        let searched: Vec<PathBuf> =
+            env::split_paths(&self.variables[&OsString::from("PATH")]).map(|it| directory.join(it)).collect();
+        for path in &searched {
+            self.add_installation(path);
+        }
+        for parent in directory.ancestors() {
+            self.add(&parent.join("node_modules"));
+        }
+        let mut words = shlex::split(&subject.command).unwrap_or_default();
+        let texts = [&subject.command].into_iter().chain(&subject.check);
+        words.extend(
+            texts
+                .flat_map(|text| text.split(|it: char| it.is_whitespace() || ";&|()<>=`'\"\\".contains(it)))
+                .map(str::to_owned),
+        );
+        words.sort_unstable();
+        words.dedup();
+        for word in words {
+            let path = if word.contains('/') {
+                Some(directory.join(word))
+            } else {
+                searched.iter().map(|it| it.join(&word)).find(|it| it.is_file())
+            };
+            if let Some(path) =
+                path.filter(|path| path.canonicalize().is_ok_and(|it| it.is_file() && is_bindable(&it)))
+            {
+                self.add_program(&path);
+                interpreter(&path).iter().for_each(|interpreter| self.add_program(interpreter));
+            }
+        }
+    }
+
+    /// Adds a file and the target of its link, each with its installation.
+    fn add_program(&mut self, path: &Path) {
+        let Ok(target) = path.canonicalize() else { return };
+        for file in [path, &target] {
+            if let Some(parent) =
+                file.parent().filter(|it| it.ends_with("bin") || it.iter().any(|name| name == "node_modules"))
+            {
+                self.add_installation(parent);
+            }
+        }
+        self.add(path);
+    }
+
+    /// Adds a directory of programs, with the libraries that belong to it.
+    fn add_installation(&mut self, directory: &Path) {
+        let modules = directory.ancestors().filter(|it| it.ends_with("node_modules")).last();
+        let has_libraries = |prefix: &&Path| {
+            directory.ends_with("shims") || directory.ends_with("bin") && prefix.join("lib").is_dir()
+        };
+        self.add(modules.or(directory.parent().filter(has_libraries)).unwrap_or(directory));
+        // The interpreter of a virtual environment is a link to another prefix.
+        let python = directory.join("python3");
+        if let Some(prefix) = python
+            .canonicalize()
+            .ok()
+            .as_ref()
+            .and_then(|it| it.parent()?.parent())
+            .filter(|it| it.join("lib").is_dir())
+        {
+            self.add(prefix);
+            self.add(&python);
+        }
+    }
+
+    /// Adds a path if it exists, with each link on the way to it. Links stay links, so no file gets two copies.
+    fn add(&mut self, path: &Path) {
+        if !path.canonicalize().is_ok_and(|target| is_bindable(&target)) {
+            return;
+        }
+        let mut reached = PathBuf::new();
+        let mut components = path.components();
+        while let Some(component) = components.next() {
+            if component == Component::ParentDir {
+                reached.pop();
+                continue;
+            }
+            let next = reached.join(component);
+            if let Ok(target) = next.read_link() {
+                self.bind(next);
+                return self.add(&reached.join(target).components().chain(components).collect::<PathBuf>());
+            }
+            reached = next;
+        }
+        self.bind(reached);
+    }
+
+    fn bind(&mut self, path: PathBuf) {
+        if is_bindable(&path) && !self.shows(&path) {
+            self.binds.insert(path.clone(), Bind::Own(path));
+        }
+    }
+
+    fn shows(&self, path: &Path) -> bool {
+        path.ancestors().any(|it| matches!(self.binds.get(it), Some(Bind::Own(_) | Bind::System(_))))
+    }
+}
+
+fn is_bindable(path: &Path) -> bool {
+    path.is_absolute()
+        && path.parent().is_some()
+        && ["/dev", "/proc", "/sys"].iter().all(|own| !path.starts_with(own))
+}
+
+/// The program in the first line of a script.
+fn interpreter(path: &Path) -> Option<PathBuf> {
+    let mut start = Vec::new();
+    File::open(path).ok()?.take(256).read_to_end(&mut start).ok()?;
+    Some(String::from_utf8_lossy(start.strip_prefix(b"#!")?).split_whitespace().next()?.into())
+}
+
+fn variables(subject: &Subject) -> BTreeMap<OsString, OsString> {
+    // These differ between a search and its replay.
+    let mut variables: BTreeMap<_, _> =
+        env::vars_os().filter(|(name, _)| ["_", "OLDPWD", "SHLVL"].iter().all(|it| name != it)).collect();
+    let mut searched = OsString::from(&subject.searched);
+    let local = subject.directory.ancestors().flat_map(|parent| LOCAL_TOOLS.map(|it| parent.join(it)));
+    for directory in
+        local.chain(subject.shares.iter().map(|share| share.join("bin"))).filter(|it| it.is_dir())
+    {
+        searched.push(":");
+        searched.push(directory);
+    }
+    variables.insert("PATH".into(), searched);
+    variables.insert("PWD".into(), subject.directory.clone().into());
+    // Otherwise most points of a Python program would be those of its cache.
+    variables.entry("PYTHONDONTWRITEBYTECODE".into()).or_insert_with(|| "1".into());
+    variables
+}
+
+/// Refuses a directory above the limits. Returns the links that lead out of it.
+fn scan(subject: &Subject) -> Result<Vec<PathBuf>> {
+    let (mut count, mut bytes, mut links) = (0, 0, Vec::new());
+    let mut left = vec![subject.directory.clone()];
+    while let Some(directory) = left.pop() {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            let Ok(metadata) = entry.metadata() else { continue };
+            count += 1;
+            bytes += metadata.len();
+            if count > ENTRIES_MAX || bytes > GIB_MAX << 30 {
+                return Err(format!(
+                    "{} has more than {ENTRIES_MAX} entries or {GIB_MAX} GiB: run the command in a smaller directory with the \
+                     files that it changes, and add the others with --share",
+                    subject.directory.display()
+                )
+                .into());
+            }
+            if metadata.is_dir() && !subject.hidden.contains(&entry.path()) {
+                left.push(entry.path());
+            } else if metadata.is_symlink()
+                && entry.path().canonicalize().is_ok_and(|it| !it.starts_with(&subject.directory))
+            {
+                links.push(entry.path());
+            }
+        }
+    }
+    links.sort_unstable();
+    Ok(links)
+}
+
+const SYSTEM: [&str; 9] = ["/bin", "/etc", "/lib", "/lib64", "/nix", "/opt", "/sbin", "/snap", "/usr"];
+/// Variables with the paths of settings, libraries and toolchains.
+const LOCATIONS: [&str; 13] = [
+    "HOME",
+    "CARGO_HOME",
+    "CLASSPATH",
+    "GEM_HOME",
+    "GOROOT",
+    "JAVA_HOME",
+    "LD_LIBRARY_PATH",
+    "NODE_PATH",
+    "PERL5LIB",
+    "PYTHONPATH",
+    "RUSTUP_HOME",
+    "VIRTUAL_ENV",
+    "XDG_CONFIG_HOME",
+];
+const LOCAL_TOOLS: [&str; 3] = [".venv/bin", "venv/bin", "node_modules/.bin"];
+const ENTRIES_MAX: u32 = 500_000;
+const GIB_MAX: u64 = 100;

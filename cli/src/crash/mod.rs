@@ -1,0 +1,55 @@
+//! `samestep crash`: finds the states in which a crash of one command leaves its directory.
+//!
+//! The command runs once, and sim records its disk calls. The states of all kills and power cuts follow from that
+//! recording. A full disk changes the course of the command, so each needs a run.
+
+mod baseline;
+mod calls;
+mod export;
+mod finding;
+mod judge;
+mod machine;
+mod node;
+mod points;
+mod replay;
+mod report;
+mod search;
+mod subject;
+
+use std::num::NonZeroUsize;
+use std::thread::available_parallelism;
+use std::time::Instant;
+
+use crate::Result;
+use crate::args::CrashArgs;
+use crate::terminal::{note, print};
+use baseline::Baseline;
+use node::NoVerdict;
+pub(crate) use replay::{is_failure, replay};
+use report::Report;
+use search::Search;
+use subject::Subject;
+
+/// Returns the exit code.
+pub(crate) fn run(args: &CrashArgs) -> Result<u8> {
+    // The pass of an earlier search must not outlive an error or a signal.
+    Report::inconclusive("the search did not end: it was interrupted, or had an error".to_owned())
+        .write(&args.report)?;
+    let report = match search(args) {
+        Err(error) if error.is::<NoVerdict>() => Report::inconclusive(error.to_string()),
+        report => report?,
+    };
+    print(&report.text());
+    report.write(&args.report)?;
+    Ok(report.exit_code())
+}
+
+fn search(args: &CrashArgs) -> Result<Report> {
+    let faults = args.faults()?;
+    let baseline = Baseline::run(Subject::new(args)?)?;
+    let deadline = args.time.and_then(|time| Instant::now().checked_add(time));
+    let jobs = args.jobs.or(available_parallelism().ok()).map_or(1, NonZeroUsize::get);
+    note("the command works without faults, so the search begins");
+    let results = Search::new(&baseline, &faults, jobs, deadline).run();
+    Report::of_search(&baseline, results, &args.output)
+}

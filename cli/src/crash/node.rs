@@ -1,0 +1,268 @@
+//! Runs the command or the check on a simulated node.
+
+use std::cell::RefCell;
+use std::fmt;
+use std::future::poll_fn;
+use std::io::{self, Write};
+use std::path::Path;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::{Arc, mpsc};
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use samestep_guest::service::{Service, Tracer};
+use samestep_guest::{Container, Program, RunError};
+use samestep_sim::SimContext;
+use samestep_sim::command::Date;
+use samestep_sim::crash::{Fill, Plan, Recording, Scope, Snapshot, Walk, run_once};
+
+use super::machine::Machine;
+use super::subject::Subject;
+
+#[derive(Clone)]
+pub(super) struct Node {
+    pub(super) subject: Arc<Subject>,
+    pub(super) machine: Arc<Machine>,
+    pub(super) tracer: Option<Tracer>,
+    /// A run that is still going on then has no verdict.
+    pub(super) deadline: Option<Instant>,
+}
+
+pub(super) struct Run {
+    pub(super) recording: Recording,
+    /// Standard output and standard error.
+    pub(super) output: [Vec<u8>; 2],
+    /// As in the shell, also for a signal. `None` if the program did not end in time.
+    pub(super) exit_code: Option<i32>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// All that a check can see of a crash.
+#[derive(Clone)]
+pub(super) struct Aftermath {
+    pub(super) disk: Arc<Snapshot>,
+    pub(super) run: Arc<Run>,
+    pub(super) moment: Moment,
+}
+
+/// The progress of the command that its user could see.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Moment {
+    /// The lengths of the two streams.
+    pub(super) output: [usize; 2],
+    pub(super) exit_code: Option<i32>,
+}
+
+/// The host or the simulator could not complete a run.
+#[derive(Debug)]
+pub(super) struct NoVerdict(pub(super) String);
+
+#[derive(Clone)]
+enum Job {
+    Command { fill: Option<Fill>, limit: Duration },
+    Check(Aftermath),
+}
+
+struct Stream {
+    context: SimContext,
+    index: usize,
+    output: Rc<RefCell<[Vec<u8>; 2]>>,
+}
+
+impl Node {
+    pub(super) fn run_command(&self, fill: Option<Fill>, limit: Duration) -> Result<Run, NoVerdict> {
+        self.run(0, &Job::Command { fill, limit })
+    }
+
+    /// The check has another seed, so that it does not repeat the random file names of the command.
+    pub(super) fn run_check(&self, aftermath: &Aftermath) -> Result<Run, NoVerdict> {
+        let run = self.run(1, &Job::Check(aftermath.clone()))?;
+        if run.recording.is_cut_short { Err(NoVerdict(too_large("check"))) } else { Ok(run) }
+    }
+
+    fn is_late(&self) -> bool {
+        self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
+    }
+
+    fn run(&self, seed: u64, job: &Job) -> Result<Run, NoVerdict> {
+        let (sender, results) = mpsc::channel();
+        let (failure, warnings) = run_once(seed, &|test| {
+            test.ext4_disks();
+            test.container_services(Date::parse(&self.subject.date));
+            test.liveness_limit(4 * TIME_MAX);
+            let shared = (self.clone(), job.clone(), sender.clone());
+            test.client("node", move |context| {
+                let (node, job, sender) = shared.clone();
+                async move { Ok(sender.send(node.perform(&job, &context).await?)?) }
+            });
+        });
+        match (results.try_recv(), failure) {
+            (Ok(run), None) => Ok(Run { warnings, ..run }),
+            (_, failure) => {
+                Err(NoVerdict(failure.unwrap_or_else(|| "the host could not complete a run".to_owned())))
+            }
+        }
+    }
+
+    async fn perform(&self, job: &Job, context: &SimContext) -> crate::Result<Run> {
+        let (program, limit) = match job {
+            Job::Command { fill, limit } => {
+                let input = self.subject.input.as_deref().unwrap_or_default();
+                context.begin_recording(None, &[(Path::new(INPUT), input)], *fill)?;
+                (self.shell(&format!("exec {} </{INPUT}", self.subject.command), 0), *limit)
+            }
+            Job::Check(aftermath) => {
+                // No file may be from the future.
+                context.sleep(aftermath.run.duration() + Duration::from_secs(1)).await;
+                let files = [0, 1].map(|index| (Path::new(OUTPUTS[index]), aftermath.output(index)));
+                context.begin_recording(Some(&aftermath.disk), &files, None)?;
+                let program = self
+                    .shell(self.subject.check.as_deref().unwrap_or_default(), CHECK_ID_OFFSET)
+                    .env("SAMESTEP_STDOUT", format!("/{}", OUTPUTS[0]))
+                    .env("SAMESTEP_STDERR", format!("/{}", OUTPUTS[1]))
+                    .env(
+                        "SAMESTEP_EXIT_CODE",
+                        aftermath.moment.exit_code.map(|it| it.to_string()).unwrap_or_default(),
+                    );
+                (program, TIME_MAX)
+            }
+        };
+        let output = Rc::default();
+        let stream = |index| Stream { context: context.clone(), index, output: Rc::clone(&output) };
+        let mut running = pin!(program.output_to(stream(0), stream(1)).run(context.providers()));
+        let mut timer = pin!(self.wait(context, limit));
+        let result = poll_fn(|cx| match running.as_mut().poll(cx) {
+            Poll::Ready(result) => Poll::Ready(Some(result)),
+            Poll::Pending => timer.as_mut().poll(cx).map(|()| None),
+        });
+        let exit_code = match result.await {
+            None if self.is_late() => return Err("it goes on long after --time".into()),
+            None => None,
+            Some(Ok(())) => Some(0),
+            Some(Err(RunError::Exited { code, .. })) => Some(code.into()),
+            Some(Err(RunError::Signal { signal, .. })) => Some(128 + signal),
+            Some(Err(other)) => return Err(other.into()),
+        };
+        Ok(Run { recording: context.end_recording(), output: output.take(), exit_code, warnings: Vec::new() })
+    }
+
+    async fn wait(&self, context: &SimContext, limit: Duration) {
+        for _ in (0..limit.as_secs()).take_while(|second| *second == 0 || !self.is_late()) {
+            context.sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    fn shell(&self, script: &str, process_id_offset: u32) -> Program {
+        let Machine { binds, variables, user_id } = &*self.machine;
+        let service = Service {
+            is_compose: true,
+            binds: binds.clone().into_iter().collect(),
+            has_init: true,
+            process_id_offset,
+            tracer: self.tracer.clone(),
+            ..Service::default()
+        };
+        let program = Program::executable("/bin/sh")
+            .args(["-c", script])
+            .service(service)
+            .current_dir(&self.subject.directory)
+            .user(if *user_id == 0 { "root" } else { "user" }, *user_id)
+            .compute_limit(COMPUTE_LIMIT)
+            .container(&Container::new());
+        variables.iter().fold(program, |program, (name, value)| program.env(name, value))
+    }
+}
+
+impl Run {
+    pub(super) fn last_step(&self) -> usize {
+        self.recording.steps.len() - 1
+    }
+
+    pub(super) fn duration(&self) -> Duration {
+        self.recording.steps[self.last_step()].time
+    }
+
+    pub(super) fn moment(&self, step: usize) -> Moment {
+        Moment {
+            output: self.recording.steps[step].output,
+            exit_code: self.exit_code.filter(|_| step == self.last_step()),
+        }
+    }
+
+    /// The state at the end, with all unsynced changes.
+    pub(super) fn into_aftermath(self) -> Aftermath {
+        let mut walk = Walk::new(&self.recording, Scope::Paths(Vec::new()));
+        walk.advance(self.last_step());
+        let disk = Arc::new(walk.snapshot(Plan::KEEPS_ALL));
+        Aftermath { disk, moment: self.moment(self.last_step()), run: Arc::new(self) }
+    }
+
+    /// Such as "exits with code 1".
+    pub(super) fn ending(&self) -> String {
+        self.exit_code.map_or_else(|| "does not end".to_owned(), |code| format!("exits with code {code}"))
+    }
+
+    /// The last lines of standard error, or else of standard output.
+    pub(super) fn last_lines(&self) -> Vec<String> {
+        let [stdout, stderr] = &self.output;
+        let text = String::from_utf8_lossy(if stderr.trim_ascii().is_empty() { stdout } else { stderr });
+        let last = text.lines().rev().filter(|line| !line.trim().is_empty()).take(LINES_MAX);
+        let mut lines: Vec<String> =
+            last.map(|line| line.replace('\t', "    ").chars().take(LINE_CHARS_MAX).collect()).collect();
+        lines.reverse();
+        lines
+    }
+}
+
+impl Aftermath {
+    pub(super) fn output(&self, index: usize) -> &[u8] {
+        &self.run.output[index][..self.moment.output[index]]
+    }
+}
+
+impl Write for Stream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let kept = &mut self.output.borrow_mut()[self.index];
+        if kept.len() + bytes.len() > STREAM_MIB_MAX << 20 {
+            return Err(io::Error::other(format!(
+                "it prints more than {STREAM_MIB_MAX} MiB: send its output to /dev/null"
+            )));
+        }
+        kept.extend_from_slice(bytes);
+        self.context.record_output(self.index, bytes.len());
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl fmt::Display for NoVerdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a run has no verdict: {}", self.0)
+    }
+}
+
+impl std::error::Error for NoVerdict {}
+
+pub(super) fn too_large(program: &str) -> String {
+    format!(
+        "the {program} writes more than {} MiB, or makes more than {} calls on changed files: give it a smaller input",
+        Recording::BYTES_MAX >> 20,
+        Recording::CALLS_MAX
+    )
+}
+
+/// The paths of the command's streams on the disk.
+pub(super) const INPUT: &str = ".samestep/stdin";
+pub(super) const OUTPUTS: [&str; 2] = [".samestep/stdout", ".samestep/stderr"];
+pub(super) const STREAM_MIB_MAX: usize = 16;
+/// In simulated time.
+pub(super) const TIME_MAX: Duration = Duration::from_secs(600);
+const COMPUTE_LIMIT: Duration = Duration::from_secs(60);
+/// A process id in a stale lock file must not be that of a process of the check.
+const CHECK_ID_OFFSET: u32 = 20_000;
+const LINES_MAX: usize = 8;
+const LINE_CHARS_MAX: usize = 240;

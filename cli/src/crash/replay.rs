@@ -1,0 +1,114 @@
+//! `samestep replay` of a failure that `samestep crash` has saved.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use samestep_guest::service::Tracer;
+use samestep_sim::command::LogLine;
+use samestep_sim::crash::Action;
+
+use super::baseline::Baseline;
+use super::finding::Finding;
+use super::node::{Node, TIME_MAX};
+use super::points::Crash;
+use super::subject::Subject;
+use super::{calls, export};
+use crate::Result;
+use crate::args::ReplayArgs;
+use crate::files::{hide_from_failure, read_json};
+use crate::terminal::{note, print, print_log_line};
+
+pub(crate) fn is_failure(directory: &str) -> bool {
+    read_json(&Path::new(directory).join(RECORD)).is_ok_and(|record| record["crash"].is_object())
+}
+
+/// Returns the exit code.
+pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
+    if args.gdb.is_some() || args.exec.is_some() || args.at.is_some() && args.strace.is_none() {
+        return Err(
+            "a failure of `samestep crash` has one moment and no services: use --export, --strace or --logs"
+                .into(),
+        );
+    }
+    let failure = Path::new(&args.failure);
+    let record = read_json(&failure.join(RECORD))?;
+    let saved = &record["crash"];
+    let (subject, crash) = Subject::of_record(&record, failure)
+        .zip(saved["replay"].as_str().and_then(Crash::parse))
+        .ok_or_else(|| {
+            format!("{} is corrupt: run `samestep crash` again", failure.join(RECORD).display())
+        })?;
+    let file = saved["file"].as_str().map(|file| subject.top().join(file));
+    let baseline = Baseline::run(subject)?;
+    if saved["calls"] != fingerprint(&baseline) {
+        note(
+            "warning: the command makes other calls than in the search, so this is another crash. To test a fix, run `samestep crash` again",
+        );
+    }
+    let finding = Finding::new(&baseline, crash, file.as_deref())?;
+    let text = if finding.is_failure() {
+        format!("{}\n{}", finding.headline(), finding.details(LINES_MAX))
+    } else {
+        format!("{}\nthis run passes\n", finding.event())
+    };
+    if let Some(directory) = &args.export {
+        let is_new = |it: &&Path| *it != Path::new("") && it.symlink_metadata().is_err();
+        let created = directory.ancestors().take_while(is_new).last();
+        export::write(baseline.subject(), &finding, &text, directory)
+            .map_err(|error| format!("cannot export to {}: {error}", directory.display()))?;
+        hide_from_failure(failure, created.unwrap_or(directory));
+        return Ok(0);
+    }
+    if let Some(program) = &args.strace {
+        trace(&baseline, &finding, program == "check", args.at.unwrap_or_default())?;
+    }
+    if args.logs {
+        let of_check =
+            finding.check.iter().flat_map(|check| &check.output).map(|bytes| ("check", &bytes[..]));
+        for (name, bytes) in (0..2).map(|index| ("command", finding.aftermath.output(index))).chain(of_check)
+        {
+            String::from_utf8_lossy(bytes)
+                .lines()
+                .for_each(|line| print(&format!("{name:<12} {}", line.replace('\t', "    "))));
+        }
+    }
+    print(&text);
+    Ok(finding.is_failure().into())
+}
+
+/// A hash of the calls in the run without faults.
+pub(super) fn fingerprint(baseline: &Baseline) -> u32 {
+    let calls: String =
+        baseline.steps().iter().map(|step| calls::describe(step, baseline.subject())).collect();
+    crc32fast::hash(calls.as_bytes())
+}
+
+/// Prints the system calls of the command until the crash, or those of the check.
+fn trace(baseline: &Baseline, finding: &Finding<'_>, is_check: bool, start: Duration) -> Result<()> {
+    let end = match finding.steps().last().filter(|_| !is_check) {
+        Some(step) if matches!(step.action, Action::PartOfWrite { .. }) => step.time,
+        Some(step) => step.time + RETURN_TIME,
+        None => Duration::MAX,
+    };
+    let tracer = Tracer(Arc::new(move |time, text| {
+        if (start..end).contains(&time) {
+            print_log_line(LogLine { time, node: if is_check { "check" } else { "command" }, text });
+        }
+    }));
+    let node = Node { tracer: Some(tracer), ..baseline.node.clone() };
+    match finding.crash {
+        _ if is_check && finding.check.is_none() => {
+            return Err("this search had no --check: use --strace alone".into());
+        }
+        _ if is_check => drop(node.run_check(&finding.aftermath)?),
+        Crash::FullDisk(fill) => drop(baseline.run_on_full_disk(&node, fill)?),
+        Crash::Kill { .. } | Crash::PowerCut { .. } => drop(node.run_command(None, TIME_MAX)?),
+    }
+    Ok(())
+}
+
+pub(super) const RECORD: &str = "project.json";
+/// A call returns within this time after its change of the disk. The next change takes longer.
+const RETURN_TIME: Duration = Duration::from_micros(20);
+const LINES_MAX: usize = 40;

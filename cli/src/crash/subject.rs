@@ -1,0 +1,141 @@
+//! The command under test, and the record from which a replay gets it again.
+
+use std::ffi::OsStr;
+use std::fmt::Write as _;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf, absolute};
+use std::time::{Duration, SystemTime};
+use std::{env, fs};
+
+use serde_json::{Value, json};
+
+use crate::Result;
+use crate::args::{CrashArgs, RESULTS};
+
+#[derive(Clone)]
+pub(super) struct Subject {
+    /// Absolute, and without links.
+    pub(super) directory: PathBuf,
+    /// In the syntax of the shell.
+    pub(super) command: String,
+    pub(super) check: Option<String>,
+    pub(super) shares: Vec<PathBuf>,
+    /// The paths of results, which the command does not see.
+    pub(super) hidden: Vec<PathBuf>,
+    /// The value of `PATH`. Other variables may be secrets, so a replay uses its own.
+    pub(super) searched: String,
+    /// The day on which the clock begins.
+    pub(super) date: String,
+    /// `None` until it is known whether the command reads its standard input.
+    pub(super) input: Option<Vec<u8>>,
+}
+
+impl Subject {
+    pub(super) fn new(args: &CrashArgs) -> Result<Self> {
+        let directory =
+            fs::canonicalize(".").map_err(|error| format!("cannot open the current directory: {error}"))?;
+        let results = args.report.iter().map(PathBuf::as_path).chain([&args.output, Path::new(RESULTS)]);
+        let hidden: Vec<PathBuf> = results.map(resolved).collect::<Result<_>>()?;
+        let tomorrow =
+            humantime::format_rfc3339(SystemTime::now() + Duration::from_secs(24 * 3600)).to_string();
+        Ok(Self {
+            command: args.command.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "),
+            check: args.check.clone(),
+            shares: args.share.iter().map(absolute).collect::<std::io::Result<_>>()?,
+            hidden,
+            directory,
+            searched: env::var("PATH").unwrap_or_else(|_| "/usr/local/bin:/usr/bin:/bin".to_owned()),
+            date: tomorrow.split('T').next().unwrap_or_default().to_owned(),
+            input: None,
+        })
+    }
+
+    /// The directory as a path of the node's disk.
+    pub(super) fn top(&self) -> &Path {
+        self.directory.strip_prefix("/").unwrap_or(&self.directory)
+    }
+
+    /// A path of the node's disk, as the user would type it. It has one line.
+    pub(super) fn show(&self, path: &Path) -> String {
+        let path = path.strip_prefix(self.top()).map_or_else(|_| Path::new("/").join(path), Path::to_owned);
+        match path.to_str() {
+            Some("") => ".".to_owned(),
+            Some(text) => text.replace('\n', "\\n"),
+            None => path.as_os_str().as_bytes().escape_ascii().to_string(),
+        }
+    }
+
+    /// The record for the failures in `output`.
+    pub(super) fn record(&self, output: &Path) -> Result<Value> {
+        let texts = |paths: &[PathBuf]| paths.iter().map(|path| path.to_string_lossy()).collect::<Value>();
+        Ok(json!({
+            "version": 1,
+            "hidden": texts(&self.hidden),
+            "crash": {
+                "directory": self.directory.to_string_lossy(),
+                "output": resolved(output)?.strip_prefix(&self.directory).ok().map(Path::to_string_lossy),
+                "command": self.command,
+                "check": self.check,
+                "shares": texts(&self.shares),
+                "path": self.searched,
+                "date": self.date,
+                // One character per byte.
+                "input": self.input.iter().flatten().copied().map(char::from).collect::<String>(),
+            },
+        }))
+    }
+
+    /// The directory may have moved with the `failure`, or the failure may come from another machine.
+    pub(super) fn of_record(record: &Value, failure: &Path) -> Option<Self> {
+        let text = |key: &str| record["crash"][key].as_str().map(str::to_owned);
+        let paths = |list: &Value| {
+            list.as_array()?.iter().map(|it| it.as_str().map(PathBuf::from)).collect::<Option<Vec<_>>>()
+        };
+        let recorded = PathBuf::from(text("directory")?);
+        let output = failure.canonicalize().ok()?.parent()?.to_owned();
+        let around = text("output")
+            .filter(|it| output.ends_with(it))
+            .and_then(|it| output.ancestors().nth(Path::new(&it).iter().count()));
+        let directory =
+            around.into_iter().chain([&recorded, Path::new(".")]).find_map(|it| it.canonicalize().ok())?;
+        let moved = |path: &PathBuf| {
+            path.strip_prefix(&recorded).map_or_else(|_| path.clone(), |rest| directory.join(rest))
+        };
+        Some(Self {
+            command: text("command")?,
+            check: text("check"),
+            shares: paths(&record["crash"]["shares"])?.iter().map(moved).collect(),
+            hidden: paths(&record["hidden"])?.iter().map(moved).collect(),
+            searched: env::join_paths(env::split_paths(&text("path")?).map(|it| moved(&it)))
+                .ok()?
+                .to_string_lossy()
+                .into_owned(),
+            date: text("date")?,
+            input: Some(
+                text("input")?.chars().map(|letter| u8::try_from(letter).ok()).collect::<Option<_>>()?,
+            ),
+            directory,
+        })
+    }
+}
+
+/// Resolves the links in the part of `path` that exists.
+fn resolved(path: &Path) -> Result<PathBuf> {
+    let path = absolute(path)?;
+    let found = path
+        .ancestors()
+        .find_map(|top| Some(top.canonicalize().ok()?.iter().chain(path.strip_prefix(top).ok()?).collect()));
+    Ok(found.unwrap_or(path))
+}
+
+/// A word for the shell. Bytes that are no UTF-8 come from `printf`, so that the text fits into JSON.
+fn quoted(word: &OsStr) -> String {
+    let mut text = String::new();
+    for chunk in word.as_bytes().utf8_chunks() {
+        text += &shlex::try_quote(chunk.valid()).expect("an argument must have no zero byte");
+        for byte in chunk.invalid() {
+            let _ = write!(text, "\"$(printf '\\{byte:o}')\"");
+        }
+    }
+    if text.is_empty() { "''".to_owned() } else { text }
+}
