@@ -36,7 +36,7 @@ fn main() -> ExitCode {
         Cli::Test(args) => search::run(&args),
         Cli::Up(args) => up::run(&args),
         Cli::Crash(args) => crash::run(&args),
-        Cli::Replay(args) if crash::is_failure(&args.failure) => crash::replay(&args),
+        Cli::Replay(args) if crash::is_failure(args.failure.as_ref()) => crash::replay(&args),
         Cli::Replay(args) => replay::run(args),
         Cli::Merge(args) => merge::run(&args),
         Cli::Check => unreachable!("lane-runner must take this subcommand"),

@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use samestep_guest::service::Tracer;
-use samestep_sim::crash::{Action, FileState, Fill, Reach, Scope, Step, Walk};
+use samestep_sim::crash::{Action, FileState, Reach, Scope, Step, Walk};
 
 use super::calls;
 use super::machine::Machine;
-use super::node::{Aftermath, INPUT, NoVerdict, Node, Run, STREAM_MIB_MAX, TIME_MAX, too_large};
+use super::node::{Aftermath, INPUT, NoVerdict, Node, Run, STREAM_MIB_MAX, Space, TIME_MAX, too_large};
 use super::subject::Subject;
 use crate::Result;
 use crate::terminal::note;
@@ -76,9 +76,9 @@ impl Baseline {
     pub(super) fn run_on_full_disk(
         &self,
         node: &Node,
-        fill: Fill,
+        space: Space,
     ) -> std::result::Result<Aftermath, NoVerdict> {
-        Ok(node.run_command(Some(fill), self.end.run.duration() + PATIENCE)?.into_aftermath())
+        Ok(node.run_command(space, self.end.run.duration() + PATIENCE)?.into_aftermath())
     }
 
     /// The files that exist before and after the run without faults, and have neither of those states.
@@ -142,7 +142,7 @@ impl Baseline {
 fn first_run(node: &mut Node) -> Result<Run> {
     let is_device = std::fs::metadata("/proc/self/fd/0").is_ok_and(|it| it.file_type().is_char_device());
     if node.subject.input.is_some() || is_device {
-        return Ok(node.run_command(None, TIME_MAX)?);
+        return Ok(node.run_command(Space::Unlimited, TIME_MAX)?);
     }
     let has_read = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&has_read);
@@ -151,7 +151,7 @@ fn first_run(node: &mut Node) -> Result<Run> {
             flag.store(true, Ordering::Relaxed);
         }
     }));
-    let run = Node { tracer: Some(tracer), ..node.clone() }.run_command(None, TIME_MAX)?;
+    let run = Node { tracer: Some(tracer), ..node.clone() }.run_command(Space::Unlimited, TIME_MAX)?;
     if !has_read.load(Ordering::Relaxed) {
         return Ok(run);
     }
@@ -164,7 +164,7 @@ fn first_run(node: &mut Node) -> Result<Run> {
         .into());
     }
     Arc::make_mut(&mut node.subject).input = Some(input);
-    Ok(node.run_command(None, TIME_MAX)?)
+    Ok(node.run_command(Space::Unlimited, TIME_MAX)?)
 }
 
 fn require_success(run: &Run, program: &str, when: &str) -> Result<()> {

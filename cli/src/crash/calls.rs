@@ -19,6 +19,16 @@ pub(super) enum Mistake {
 }
 
 impl Mistake {
+    /// In the order of their numbers.
+    pub(super) const ALL: [Self; 6] = [
+        Self::RewriteInPlace,
+        Self::RenameWithoutSync,
+        Self::RemovalFirst,
+        Self::IgnoredError,
+        Self::UnsyncedDirectory,
+        Self::UnsyncedData,
+    ];
+
     /// The mistake by which the file at `path` is in a bad state after `steps`.
     pub(super) fn find(steps: &[Step], path: &Path, has_lost_data: bool) -> Option<Self> {
         let history = history(steps, path);
@@ -60,8 +70,10 @@ impl Mistake {
         } else if earlier.iter().any(|step| has_failed(step)) {
             Some(Self::IgnoredError)
         } else {
-            (has_lost_data || later.iter().any(|step| matches!(step.action, Action::Write { .. })))
-                .then_some(Self::RenameWithoutSync)
+            let is_write = |step: &&Step| matches!(step.action, Action::Write { .. });
+            let is_unwritten =
+                earlier.iter().any(|step| step.action == Action::Create) && !earlier.iter().any(is_write);
+            (has_lost_data || is_unwritten || later.iter().any(is_write)).then_some(Self::RenameWithoutSync)
         }
     }
 

@@ -10,8 +10,8 @@ use samestep_sim::crash::{Action, FileState, Plan, Reach, Step};
 use super::baseline::{Baseline, Files};
 use super::calls::{self, Mistake};
 use super::judge::error_line;
-use super::node::{Aftermath, NoVerdict, Run};
-use super::points::{self, Crash};
+use super::node::{Aftermath, NoVerdict, Run, Space};
+use super::points::Crash;
 use crate::terminal::counted;
 
 pub(super) struct Finding<'a> {
@@ -31,11 +31,12 @@ pub(super) struct Finding<'a> {
 
 impl<'a> Finding<'a> {
     /// If the command has changed since the search, this is the nearest crash that it still has.
-    pub(super) fn new(baseline: &'a Baseline, crash: Crash, first: Option<&Path>) -> Result<Self, NoVerdict> {
+    /// `first` names the file to explain.
+    pub(super) fn new(baseline: &'a Baseline, crash: Crash, first: Option<&str>) -> Result<Self, NoVerdict> {
         let (top, run) = (baseline.subject().top(), &baseline.end.run);
         let (aftermath, step, plan, seen) = match crash {
             Crash::FullDisk(fill) => {
-                let aftermath = baseline.run_on_full_disk(&baseline.node, fill)?;
+                let aftermath = baseline.run_on_full_disk(&baseline.node, Space::Until(fill))?;
                 (aftermath.clone(), aftermath.run.last_step(), Plan::KEEPS_ALL, aftermath.disk.files(top))
             }
             Crash::Kill { step } | Crash::PowerCut { step, .. } => {
@@ -46,8 +47,7 @@ impl<'a> Finding<'a> {
                 walk.advance(step);
                 let mut plan = Plan::KEEPS_ALL;
                 if let Crash::PowerCut { is_far, plan: index, .. } = crash {
-                    let plans =
-                        walk.plans(points::reach(baseline.steps(), step, is_far).unwrap_or(Reach::RECENT));
+                    let plans = walk.plans(run.recording.reach(step, is_far).unwrap_or(Reach::RECENT));
                     plan = plans[index.min(plans.len() - 1)];
                 }
                 let aftermath = Aftermath {
@@ -67,7 +67,7 @@ impl<'a> Finding<'a> {
             Some(check) => finding.suspects_of(check),
             None => baseline.wrong_files(&finding.aftermath).into_keys().collect(),
         };
-        finding.suspects.sort_by_key(|path| Some(&**path) != first);
+        finding.suspects.sort_by_cached_key(|path| Some(&*baseline.subject().show(path)) != first);
         Ok(finding)
     }
 
@@ -206,8 +206,11 @@ impl<'a> Finding<'a> {
     pub(super) fn details(&self, lines_max: usize) -> String {
         let mut text = list("calls", self.calls(), lines_max);
         let _ = writeln!(text, "  fault: {}", self.event());
-        text +=
-            &list("files", self.suspects.iter().map(|path| self.describe_file(path)).collect(), lines_max);
+        text += &list(
+            "other files in this state",
+            self.suspects.iter().skip(1).map(|path| self.describe_file(path)).collect(),
+            lines_max,
+        );
         text +=
             &list("output of the check", self.check.iter().flat_map(Run::last_lines).collect(), lines_max);
         if let Some(mistake) = self.mistake() {

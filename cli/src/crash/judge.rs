@@ -14,7 +14,6 @@ use super::node::{Aftermath, Moment, OUTPUTS, Run};
 pub(super) type Verdict = Option<String>;
 
 pub(super) struct Judge<'a> {
-    baseline: &'a Baseline,
     changed: BTreeSet<&'a Path>,
     /// Those of the latest runs of the check.
     footprints: Vec<Footprint>,
@@ -27,7 +26,6 @@ pub(super) struct Judge<'a> {
 impl<'a> Judge<'a> {
     pub(super) fn new(baseline: &'a Baseline) -> Self {
         Self {
-            baseline,
             changed: baseline.changed_paths(true),
             footprints: Vec::new(),
             verdicts: Vec::new(),
@@ -44,31 +42,33 @@ impl<'a> Judge<'a> {
         })
     }
 
-    /// Returns the verdict of a run of the check.
+    /// Returns the verdict of a run of the check after such a crash.
     pub(super) fn learn(&mut self, aftermath: &Aftermath, check: &Run) -> Verdict {
         let footprint = &check.recording.footprint;
-        let digest_of = |aftermath: &Aftermath| aftermath.disk.digests(std::slice::from_ref(footprint))[0];
-        let digest = digest_of(aftermath);
-        self.has_seen_change = self.has_seen_change
-            || self.changed.iter().any(|path| footprint.contains(path))
-            || digest != aftermath.run.recording.before.digests(std::slice::from_ref(footprint))[0];
-        let verdict = (check.exit_code != Some(0))
-            .then(|| format!("{} {}", check.ending(), without_values(&error_line(check))));
-        // Another run has copied other files of the machine to its disk.
-        if std::sync::Arc::ptr_eq(&aftermath.run, &self.baseline.end.run) {
-            let known = self.footprints.iter().position(|it| it == footprint);
-            let mut verdicts = known.map_or_else(BTreeMap::new, |index| {
-                self.footprints.remove(index);
-                self.verdicts.remove(index)
-            });
-            verdicts.insert((digest, seen_part(aftermath.moment, footprint)), verdict.clone());
-            self.footprints.insert(0, footprint.clone());
-            self.verdicts.insert(0, verdicts);
-            self.footprints.truncate(FOOTPRINTS_MAX);
-            self.verdicts.truncate(FOOTPRINTS_MAX);
-        }
-        verdict
+        let digest = aftermath.disk.digests(std::slice::from_ref(footprint))[0];
+        self.has_seen_change = self.has_seen_change || self.sees_change(aftermath, check);
+        let known = self.footprints.iter().position(|it| it == footprint);
+        let mut verdicts = known.map_or_else(BTreeMap::new, |index| {
+            self.footprints.remove(index);
+            self.verdicts.remove(index)
+        });
+        verdicts.insert((digest, seen_part(aftermath.moment, footprint)), verdict(check));
+        self.footprints.insert(0, footprint.clone());
+        self.verdicts.insert(0, verdicts);
+        self.footprints.truncate(FOOTPRINTS_MAX);
+        self.verdicts.truncate(FOOTPRINTS_MAX);
+        verdict(check)
     }
+
+    pub(super) fn sees_change(&self, aftermath: &Aftermath, check: &Run) -> bool {
+        let footprint = std::slice::from_ref(&check.recording.footprint);
+        self.changed.iter().any(|path| footprint[0].contains(path))
+            || aftermath.disk.digests(footprint) != aftermath.run.recording.before.digests(footprint)
+    }
+}
+
+pub(super) fn verdict(check: &Run) -> Verdict {
+    (check.exit_code != Some(0)).then(|| format!("{} {}", check.ending(), without_values(&error_line(check))))
 }
 
 /// The line that most likely has the reason for a failure. Some runtimes print a stack or advice after it.

@@ -7,6 +7,7 @@ mod baseline;
 mod calls;
 mod export;
 mod finding;
+mod full_disk;
 mod judge;
 mod machine;
 mod node;
@@ -15,6 +16,7 @@ mod replay;
 mod report;
 mod search;
 mod subject;
+mod sweep;
 
 use std::num::NonZeroUsize;
 use std::thread::available_parallelism;

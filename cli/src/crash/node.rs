@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::fmt;
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::io::{self, Write};
 use std::path::Path;
 use std::pin::pin;
@@ -19,6 +19,7 @@ use samestep_sim::crash::{Fill, Plan, Recording, Scope, Snapshot, Walk, run_once
 
 use super::machine::Machine;
 use super::subject::Subject;
+use super::sweep::Sweep;
 
 #[derive(Clone)]
 pub(super) struct Node {
@@ -58,9 +59,18 @@ pub(super) struct Moment {
 #[derive(Debug)]
 pub(super) struct NoVerdict(pub(super) String);
 
+/// The free space on the disk of the command.
+#[derive(Clone)]
+pub(super) enum Space {
+    Unlimited,
+    Until(Fill),
+    /// The run branches into one for each full disk.
+    Swept(Arc<Sweep>),
+}
+
 #[derive(Clone)]
 enum Job {
-    Command { fill: Option<Fill>, limit: Duration },
+    Command { space: Space, limit: Duration },
     Check(Aftermath),
 }
 
@@ -71,8 +81,8 @@ struct Stream {
 }
 
 impl Node {
-    pub(super) fn run_command(&self, fill: Option<Fill>, limit: Duration) -> Result<Run, NoVerdict> {
-        self.run(0, &Job::Command { fill, limit })
+    pub(super) fn run_command(&self, space: Space, limit: Duration) -> Result<Run, NoVerdict> {
+        self.run(0, &Job::Command { space, limit })
     }
 
     /// The check has another seed, so that it does not repeat the random file names of the command.
@@ -107,16 +117,16 @@ impl Node {
 
     async fn perform(&self, job: &Job, context: &SimContext) -> crate::Result<Run> {
         let (program, limit) = match job {
-            Job::Command { fill, limit } => {
+            Job::Command { limit, .. } => {
                 let input = self.subject.input.as_deref().unwrap_or_default();
-                context.begin_recording(None, &[(Path::new(INPUT), input)], *fill)?;
+                context.begin_recording(None, &[(Path::new(INPUT), input)])?;
                 (self.shell(&format!("exec {} </{INPUT}", self.subject.command), 0), *limit)
             }
             Job::Check(aftermath) => {
                 // No file may be from the future.
                 context.sleep(aftermath.run.duration() + Duration::from_secs(1)).await;
                 let files = [0, 1].map(|index| (Path::new(OUTPUTS[index]), aftermath.output(index)));
-                context.begin_recording(Some(&aftermath.disk), &files, None)?;
+                context.begin_recording(Some(&aftermath.disk), &files)?;
                 let program = self
                     .shell(self.subject.check.as_deref().unwrap_or_default(), CHECK_ID_OFFSET)
                     .env("SAMESTEP_STDOUT", format!("/{}", OUTPUTS[0]))
@@ -131,10 +141,23 @@ impl Node {
         let output = Rc::default();
         let stream = |index| Stream { context: context.clone(), index, output: Rc::clone(&output) };
         let mut running = pin!(program.output_to(stream(0), stream(1)).run(context.providers()));
+        let mut filling = pin!(async {
+            match job {
+                Job::Command { space: Space::Until(fill), .. } => context.plan_fill(*fill),
+                Job::Command { space: Space::Swept(sweep), .. } => {
+                    context.plan_fill(sweep.branch(context).await)
+                }
+                _ => {}
+            }
+            pending::<()>().await;
+        });
         let mut timer = pin!(self.wait(context, limit));
         let result = poll_fn(|cx| match running.as_mut().poll(cx) {
             Poll::Ready(result) => Poll::Ready(Some(result)),
-            Poll::Pending => timer.as_mut().poll(cx).map(|()| None),
+            Poll::Pending => {
+                let _never_ends = filling.as_mut().poll(cx);
+                timer.as_mut().poll(cx).map(|()| None)
+            }
         });
         let exit_code = match result.await {
             None if self.is_late() => return Err("it goes on long after --time".into()),
@@ -142,6 +165,7 @@ impl Node {
             Some(Ok(())) => Some(0),
             Some(Err(RunError::Exited { code, .. })) => Some(code.into()),
             Some(Err(RunError::Signal { signal, .. })) => Some(128 + signal),
+            Some(Err(RunError::Process(source))) => return Err(source.into()),
             Some(Err(other)) => return Err(other.into()),
         };
         Ok(Run { recording: context.end_recording(), output: output.take(), exit_code, warnings: Vec::new() })

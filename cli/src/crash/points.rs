@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use samestep_sim::crash::{Action, Fill, Reach, Step};
+use samestep_sim::crash::{Action, Fill, Step};
 
 use super::baseline::Baseline;
 use super::calls;
@@ -21,7 +21,7 @@ pub(super) enum Crash {
     Kill {
         step: usize,
     },
-    /// `plan` is an index in the plans for the [`reach`] of the step.
+    /// `plan` is an index in the plans for the reach of the step.
     PowerCut {
         step: usize,
         is_far: bool,
@@ -59,35 +59,17 @@ pub(super) fn find(baseline: &Baseline, faults: &[Fault]) -> Vec<Point> {
     points
 }
 
-/// Divides the points into rounds. The first has the last point, and each further one halves the gaps.
+/// Divides the points into rounds. The first has the last point, and each further one about doubles their number.
+/// Multiples of the golden ratio spread each round over the run, and over the calls of a loop.
 pub(super) fn rounds(points: &[Point]) -> Vec<Vec<&Point>> {
     let round = |level| {
-        let numbered = points.iter().zip((0..points.len()).rev());
+        let numbered = points.iter().zip((0..points.len() as u64).rev());
         numbered
-            .filter(|(_, later_count)| later_count.trailing_zeros() == level)
+            .filter(|(_, later_count)| later_count.wrapping_mul(GOLDEN_RATIO).leading_zeros() == level)
             .map(|(point, _)| point)
             .collect()
     };
-    (0..=usize::BITS).rev().map(round).filter(|round: &Vec<_>| !round.is_empty()).collect()
-}
-
-/// The changes that power cuts after a step lose alone. Only a last chance to lose a change has a far reach.
-pub(super) fn reach(steps: &[Step], index: usize, is_far: bool) -> Option<Reach> {
-    if is_far {
-        return match steps.get(index + 1) {
-            None => Some(Reach::ALL),
-            Some(next) if calls::is_sync(next) => {
-                Some(Reach { whole_file: next.file, records: Reach::ALL.records, ..Reach::RECENT })
-            }
-            Some(_) => None,
-        };
-    }
-    // The journal keeps the order of all other calls. Its rollback would only give the states of earlier points.
-    let can_overtake = matches!(
-        steps[index].action,
-        Action::Write { is_overwrite: true, .. } | Action::Sync { .. } | Action::Output | Action::End
-    );
-    Some(if can_overtake { Reach::RECENT } else { Reach { records: 0, ..Reach::RECENT } })
+    (0..=u64::BITS).rev().map(round).filter(|round: &Vec<_>| !round.is_empty()).collect()
 }
 
 impl Crash {
@@ -124,6 +106,9 @@ impl fmt::Display for Crash {
     }
 }
 
+/// Its fraction, in 64 bits.
+const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
+
 #[cfg(test)]
 mod tests {
     use super::{Point, rounds};
@@ -131,9 +116,13 @@ mod tests {
     #[test]
     fn each_round_is_spread_over_the_run() {
         let points: Vec<_> =
-            (0..10).map(|step| Point { step, faults: Vec::new(), fills: Vec::new() }).collect();
+            (0..400).map(|step| Point { step, faults: Vec::new(), fills: Vec::new() }).collect();
         let steps: Vec<Vec<_>> =
             rounds(&points).iter().map(|round| round.iter().map(|it| it.step).collect()).collect();
-        assert_eq!(steps, [&[9][..], &[1], &[5], &[3, 7], &[0, 2, 4, 6, 8]]);
+        assert_eq!((&steps[0][..], steps.concat().len()), (&[399][..], 400));
+        let early = steps[..steps.len() - 4].concat();
+        assert!(early.len() < 30, "{early:?}");
+        assert!((0..10).all(|tenth| early.iter().any(|step| step / 40 == tenth)), "{early:?}");
+        assert!((0..4).all(|call| early.iter().any(|step| step % 4 == call)), "{early:?}");
     }
 }

@@ -10,7 +10,7 @@ use samestep_sim::crash::Action;
 
 use super::baseline::Baseline;
 use super::finding::Finding;
-use super::node::{Node, TIME_MAX};
+use super::node::{Node, Space, TIME_MAX};
 use super::points::Crash;
 use super::subject::Subject;
 use super::{calls, export};
@@ -19,8 +19,8 @@ use crate::args::ReplayArgs;
 use crate::files::{hide_from_failure, read_json};
 use crate::terminal::{note, print, print_log_line};
 
-pub(crate) fn is_failure(directory: &str) -> bool {
-    read_json(&Path::new(directory).join(RECORD)).is_ok_and(|record| record["crash"].is_object())
+pub(crate) fn is_failure(directory: &Path) -> bool {
+    read_json(&directory.join(RECORD)).is_ok_and(|record| record["crash"].is_object())
 }
 
 /// Returns the exit code.
@@ -39,14 +39,14 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
         .ok_or_else(|| {
             format!("{} is corrupt: run `samestep crash` again", failure.join(RECORD).display())
         })?;
-    let file = saved["file"].as_str().map(|file| subject.top().join(file));
+
     let baseline = Baseline::run(subject)?;
     if saved["calls"] != fingerprint(&baseline) {
         note(
             "warning: the command makes other calls than in the search, so this is another crash. To test a fix, run `samestep crash` again",
         );
     }
-    let finding = Finding::new(&baseline, crash, file.as_deref())?;
+    let finding = Finding::new(&baseline, crash, saved["file"].as_str())?;
     let text = if finding.is_failure() {
         format!("{}\n{}", finding.headline(), finding.details(LINES_MAX))
     } else {
@@ -57,7 +57,11 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
         let created = directory.ancestors().take_while(is_new).last();
         export::write(baseline.subject(), &finding, &text, directory)
             .map_err(|error| format!("cannot export to {}: {error}", directory.display()))?;
-        hide_from_failure(failure, created.unwrap_or(directory));
+        for sibling in
+            failure.join("..").read_dir()?.flatten().map(|entry| entry.path()).filter(|it| is_failure(it))
+        {
+            hide_from_failure(&sibling, created.unwrap_or(directory));
+        }
         return Ok(0);
     }
     if let Some(program) = &args.strace {
@@ -102,8 +106,8 @@ fn trace(baseline: &Baseline, finding: &Finding<'_>, is_check: bool, start: Dura
             return Err("this search had no --check: use --strace alone".into());
         }
         _ if is_check => drop(node.run_check(&finding.aftermath)?),
-        Crash::FullDisk(fill) => drop(baseline.run_on_full_disk(&node, fill)?),
-        Crash::Kill { .. } | Crash::PowerCut { .. } => drop(node.run_command(None, TIME_MAX)?),
+        Crash::FullDisk(fill) => drop(baseline.run_on_full_disk(&node, Space::Until(fill))?),
+        Crash::Kill { .. } | Crash::PowerCut { .. } => drop(node.run_command(Space::Unlimited, TIME_MAX)?),
     }
     Ok(())
 }

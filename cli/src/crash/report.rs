@@ -218,14 +218,14 @@ impl Failure {
         }
         let show = |path: &PathBuf| baseline.subject().show(path);
         let others: Vec<String> =
-            cause.files.iter().filter(|it| Some(*it) != file.as_ref()).map(show).collect();
+            cause.files.iter().filter(|it| Some(*it) != file.as_ref()).cloned().collect();
         let details = |lines_max| {
             finding.details(lines_max) + &list("other files with this cause", others.clone(), lines_max)
         };
         let headline = finding.headline();
         let mut record = record.clone();
         record["crash"]["replay"] = crash.to_string().into();
-        record["crash"]["file"] = file.as_ref().map(show).into();
+        record["crash"]["file"] = file.clone().into();
         record["crash"]["calls"] = fingerprint(baseline).into();
         let saved = json!({ "version": 1, "replay": crash.to_string(), "failure": { "kind": crash.fault().name(), "message": headline } });
         Ok(Self {

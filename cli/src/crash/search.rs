@@ -1,14 +1,14 @@
 //! Tries the faults at each point, and groups the bad states by their causes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use samestep_sim::crash::{CrashState, FileState, Fill, Plan, Walk, map_in_order};
 
 use super::baseline::Baseline;
-use super::calls::{self, Mistake};
+use super::calls::Mistake;
+use super::full_disk::{Outcome, Trials};
 use super::judge::{Judge, Verdict};
 use super::node::{Aftermath, Moment, NoVerdict, Node};
 use super::points::{self, Crash, Point};
@@ -24,8 +24,8 @@ pub(super) struct Search<'a> {
     node: Node,
     judge: Judge<'a>,
     seen: BTreeSet<(Fault, u64, Option<Moment>)>,
-    /// For each fault, the cause of each compared file that was wrong.
-    blamed: BTreeMap<Fault, Vec<Option<Key>>>,
+    /// For each fault, the cause of each compared file that was corrupt, and of each that was missing.
+    blamed: BTreeMap<Fault, Vec<[Option<Key>; 2]>>,
     /// The states that wait for the check, and the full disks that wait for their runs, with their steps.
     cases: Vec<Case>,
     fills: Vec<(usize, Fill)>,
@@ -61,8 +61,8 @@ pub(super) enum Key {
 
 pub(super) struct Cause {
     /// The first crash that has shown it, and the file that was wrong then.
-    pub(super) example: (Crash, Option<PathBuf>),
-    pub(super) files: BTreeSet<PathBuf>,
+    pub(super) example: (Crash, Option<String>),
+    pub(super) files: BTreeSet<String>,
     pub(super) state_count: usize,
 }
 
@@ -110,7 +110,7 @@ impl<'a> Search<'a> {
         // These can have many states, which must not take the time of the other points.
         let is_far = |it: &&Point| {
             it.faults.contains(&Fault::PowerCut)
-                && points::reach(self.baseline.steps(), it.step, true).is_some()
+                && self.baseline.end.run.recording.reach(it.step, true).is_some()
         };
         self.try_round(&points.iter().filter(is_far).collect::<Vec<_>>(), true, points.len());
         for &fault in self.faults {
@@ -153,9 +153,7 @@ impl<'a> Search<'a> {
                 self.fills.extend(point.fills.iter().map(|fill| (point.step, *fill)));
                 self.results.points_tried += 1;
             }
-            if self.fills.len() >= self.jobs {
-                self.run_fills();
-            }
+
             if self.last_progress.elapsed() >= PROGRESS_INTERVAL {
                 self.last_progress = Instant::now();
                 note(&format!(
@@ -166,14 +164,17 @@ impl<'a> Search<'a> {
             }
         }
         self.run_cases();
-        self.run_fills();
+        // Full disks are cheapest all together, but a limited time must be spread over all faults.
+        if is_far || self.end.is_some() {
+            self.fills.sort_by_key(|(step, _)| *step);
+            self.run_fills();
+        }
     }
 
     fn try_crashes(&mut self, walk: &mut Walk<'_>, step: usize, is_far: bool) {
         let run = &self.baseline.end.run;
         let moment = self.baseline.subject().check.as_ref().map(|_| run.moment(step));
-        let reach = points::reach(self.baseline.steps(), step, is_far)
-            .filter(|_| self.faults.contains(&Fault::PowerCut));
+        let reach = run.recording.reach(step, is_far).filter(|_| self.faults.contains(&Fault::PowerCut));
         let plans = reach.map_or_else(|| vec![Plan::KEEPS_ALL], |reach| walk.plans(reach));
         for (index, plan) in plans.into_iter().enumerate() {
             if self.is_over() {
@@ -207,17 +208,19 @@ impl<'a> Search<'a> {
 
     fn compare(&mut self, crash: Crash, step: usize, state: &CrashState, has_lost_data: bool) {
         let (baseline, fault) = (self.baseline, crash.fault());
-        let mut blamed = self.blamed.remove(&fault).unwrap_or_else(|| vec![None; baseline.compared.len()]);
+        let mut blamed =
+            self.blamed.remove(&fault).unwrap_or_else(|| vec![[None, None]; baseline.compared.len()]);
         let mut keys = Vec::new();
         for index in state.other_than(&baseline.allowed) {
-            let key = blamed[index].get_or_insert_with(|| {
-                let path = &baseline.compared[index];
-                let mistake = match state.files[index] {
-                    FileState::Missing => Some(Mistake::RemovalFirst),
-                    _ => Mistake::find(&baseline.steps()[..=step], path, has_lost_data),
-                };
-                self.blame(crash, Key::Comparison(mistake), Some(path))
-            });
+            let key = blamed[index][usize::from(state.files[index] == FileState::Missing)]
+                .get_or_insert_with(|| {
+                    let path = &baseline.compared[index];
+                    let mistake = match state.files[index] {
+                        FileState::Missing => Some(Mistake::RemovalFirst),
+                        _ => Mistake::find(&baseline.steps()[..=step], path, has_lost_data),
+                    };
+                    self.blame(crash, Key::Comparison(mistake), Some(baseline.subject().show(path)))
+                });
             if !keys.contains(key) {
                 keys.push(key.clone());
             }
@@ -245,45 +248,30 @@ impl<'a> Search<'a> {
     }
 
     fn run_fills(&mut self) {
-        let (baseline, fills) = (self.baseline, std::mem::take(&mut self.fills));
-        let runs = map_in_order(&fills, self.jobs, |(_, fill)| {
-            let aftermath = baseline.run_on_full_disk(&self.node, *fill)?;
-            if !aftermath.run.recording.steps.iter().any(calls::has_failed) {
-                return Err(NoVerdict(
-                    "the command made other calls when it was repeated. Has one of its files changed?"
-                        .to_owned(),
-                ));
-            }
-            let check =
-                baseline.subject().check.as_ref().map(|_| self.node.run_check(&aftermath)).transpose()?;
-            Ok((aftermath, check))
-        });
-        for ((step, fill), run) in fills.into_iter().zip(runs) {
-            match run {
-                Ok((aftermath, Some(check))) => {
-                    let verdict = self.judge.learn(&aftermath, &check);
-                    self.take_verdict(Crash::FullDisk(fill), verdict);
+        let fills = std::mem::take(&mut self.fills);
+        let trials = Trials {
+            baseline: self.baseline,
+            node: &self.node,
+            judge: &self.judge,
+            jobs: self.jobs,
+            end: self.end,
+        };
+        for (outcome, (step, fill)) in trials.run(&fills).into_iter().zip(fills) {
+            let crash = Crash::FullDisk(fill);
+            match outcome {
+                None => _ = self.left.insert(step),
+                Some(Err(reason)) => self.give_up(step, &reason),
+                Some(Ok(Outcome::Checked { verdict, has_seen_change })) => {
+                    self.judge.has_seen_change |= has_seen_change;
+                    self.take_verdict(crash, verdict);
                 }
-                Ok((aftermath, None)) => self.compare_full_disk(fill, &aftermath),
-                Err(reason) => self.give_up(step, &reason),
+                Some(Ok(Outcome::Compared(wrong))) => {
+                    let blame = |(file, mistake)| self.blame(crash, Key::Comparison(mistake), Some(file));
+                    let keys: BTreeSet<Key> = wrong.into_iter().map(blame).collect();
+                    self.count(Fault::FullDisk, keys.into_iter().collect());
+                }
             }
         }
-    }
-
-    fn compare_full_disk(&mut self, fill: Fill, aftermath: &Aftermath) {
-        let mut keys = BTreeSet::new();
-        for path in self.baseline.wrong_files(aftermath).keys() {
-            let known = self
-                .results
-                .causes
-                .iter()
-                .find(|((fault, _), cause)| *fault == Fault::FullDisk && cause.files.contains(path));
-            keys.insert(known.map(|((_, key), _)| key.clone()).unwrap_or_else(|| {
-                let key = Key::Comparison(Mistake::find(&aftermath.run.recording.steps, path, false));
-                self.blame(Crash::FullDisk(fill), key, Some(path))
-            }));
-        }
-        self.count(Fault::FullDisk, keys.into_iter().collect());
     }
 
     fn take_verdict(&mut self, crash: Crash, verdict: Verdict) {
@@ -292,8 +280,7 @@ impl<'a> Search<'a> {
     }
 
     /// Adds a cause if it is new, and returns its key.
-    fn blame(&mut self, crash: Crash, key: Key, file: Option<&Path>) -> Key {
-        let file = file.map(Path::to_owned);
+    fn blame(&mut self, crash: Crash, key: Key, file: Option<String>) -> Key {
         let new = || Cause { example: (crash, file.clone()), files: BTreeSet::new(), state_count: 0 };
         self.results.causes.entry((crash.fault(), key.clone())).or_insert_with(new).files.extend(file);
         key

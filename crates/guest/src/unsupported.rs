@@ -100,6 +100,8 @@ pub mod snapshots {
         super::check_support().map(|()| None).map_err(|error| error.to_string())
     }
 
+    pub use self::fork_worker as fork_plain_worker;
+
     pub const fn join_worker(_id: i32) {}
 
     pub fn save() -> Result<(), String> {

@@ -21,6 +21,11 @@ pub fn fork_worker() -> Result<Option<i32>, String> {
         execution::find_all_functions();
         sys::trim_heap();
     });
+    fork_plain_worker()
+}
+
+/// As [`fork_worker`], for runs without code sites.
+pub fn fork_plain_worker() -> Result<Option<i32>, String> {
     let child = sys::fork().map_err(|error| format!("no worker can be forked: {error}"))?;
     if child.is_none() {
         launcher::forget_server();

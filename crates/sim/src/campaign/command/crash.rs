@@ -43,17 +43,17 @@ pub fn write_failures(directory: &Path, failures: &[Vec<(String, String)>]) -> i
 #[doc(hidden)]
 impl SimContext {
     /// Gives this node's unused disk the files of `start` and `files`, and records its calls. The test must have ext4.
-    pub fn begin_recording(
-        &self,
-        start: Option<&Snapshot>,
-        files: &[(&Path, &[u8])],
-        fill: Option<Fill>,
-    ) -> io::Result<()> {
-        enter(self.providers().boot_id.world, |core| core.disks.begin_recording(self.node(), start, fill));
+    pub fn begin_recording(&self, start: Option<&Snapshot>, files: &[(&Path, &[u8])]) -> io::Result<()> {
+        enter(self.providers().boot_id.world, |core| core.disks.begin_recording(self.node(), start));
         let disk = self.storage().inodes().ok_or(io::ErrorKind::Unsupported)?;
         files
             .iter()
             .try_for_each(|(path, bytes)| disk.preload(path, Contents::File(bytes), Attributes::default()))
+    }
+
+    /// Sets the point at which the recorded disk gets full.
+    pub fn plan_fill(&self, fill: Fill) {
+        enter(self.providers().boot_id.world, |core| core.disks.plan_fill(self.node(), fill));
     }
 
     /// Notes that the program has written `count` more bytes to standard output (0) or standard error (1).

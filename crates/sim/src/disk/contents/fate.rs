@@ -1,6 +1,6 @@
 //! The enumerated outcomes of a power cut for the dirty data of one file. The random models can draw each of them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -63,25 +63,38 @@ impl Contents {
         } else {
             stored_len.max(dirty.len)
         };
+        match fate {
+            Fate::Kept => {
+                return (
+                    len,
+                    dirty
+                        .sectors
+                        .into_iter()
+                        .filter(|it| it.sector * (self.sector_bytes as u64) < len)
+                        .collect(),
+                );
+            }
+            Fate::Lost | Fate::OnlyLength => return (len, Vec::new()),
+            _ => {}
+        }
         let mut sectors = Vec::new();
         // Adjacent new pages that were written in order share an extent, which loses only its end.
         let mut gap: Option<&Cached> = None;
         for unit in self.units(&dirty.sectors, is_ext4) {
             let (first, page) = (unit[0], self.page_of(unit[0].sector));
-            let is_new = self.is_unwritten(page);
+            let is_new = || self.is_unwritten(page);
             let is_chosen = match fate {
-                Fate::Kept | Fate::Before(_) => true,
-                Fate::Lost | Fate::OnlyLength => false,
-                Fate::OnlyOverwrites => !is_new,
+                Fate::OnlyOverwrites => !is_new(),
                 Fate::OnlyWrite(write) => last_write(unit) == write,
                 Fate::WithoutWrite(write) => last_write(unit) != write,
                 Fate::WithoutUnit(sector) => first.sector != sector,
+                _ => true,
             };
             let follows_gap = gap
                 .is_some_and(|it| self.page_of(it.sector) + 1 == page && it.first_write <= first.first_write);
-            if is_chosen && !(is_new && follows_gap) && self.page_range(page).start < len {
+            if is_chosen && !(follows_gap && is_new()) && self.page_range(page).start < len {
                 sectors.extend(unit);
-            } else if is_new {
+            } else if is_new() {
                 gap = Some(first);
             }
         }
@@ -91,21 +104,24 @@ impl Contents {
     /// The length after a power cut, and a hash of the bytes. The hash is 0 if all of them are zeros.
     pub(in crate::disk) fn digest_after(&self, fate: Fate, is_ext4: bool) -> (u64, u64) {
         let (len, sectors) = self.surviving(fate, is_ext4);
-        let offset_of = |cached: &Cached| cached.sector * self.sector_bytes as u64;
-        let whole = 0..len;
-        let dirty_chunks = sectors.iter().map(|cached| offset_of(cached) / CHUNK_BYTES);
-        let chunks: BTreeSet<u64> = self.media.chunks_in(&whole).chain(dirty_chunks).collect();
-        let mut sectors = sectors.into_iter().peekable();
-        let (mut buffer, mut hash) = (vec![0; to_index(CHUNK_BYTES)], 0_u64);
-        for start in chunks.into_iter().map(|chunk| chunk * CHUNK_BYTES) {
-            self.read_medium(start, &mut buffer);
-            while let Some(cached) = sectors.next_if(|cached| offset_of(cached) < start + CHUNK_BYTES) {
-                buffer[to_index(offset_of(cached) - start)..][..self.sector_bytes]
-                    .copy_from_slice(&cached.bytes);
-            }
-            let bytes = &buffer[..to_index(len.saturating_sub(start).min(CHUNK_BYTES))];
-            if bytes.iter().any(|byte| *byte != 0) {
-                hash = xxh3_64_with_seed(bytes, hash ^ start);
+        let size = self.sector_bytes as u64;
+        let hash_of = |sector: u64, bytes: &[u8]| {
+            let bytes = &bytes[..to_index(len.saturating_sub(sector * size).min(size))];
+            if bytes.iter().all(|byte| *byte == 0) { 0 } else { xxh3_64_with_seed(bytes, sector) }
+        };
+        let mut hash = 0;
+        for cached in &sectors {
+            let compute = || hash_of(cached.sector, &cached.bytes);
+            hash ^=
+                if (cached.sector + 1) * size <= len { *cached.hash.get_or_init(compute) } else { compute() };
+        }
+        let (whole, mut buffer) = (0..len, vec![0; self.sector_bytes]);
+        for start in self.media.chunks_in(&whole).map(|chunk| chunk * CHUNK_BYTES) {
+            for sector in self.sectors_in(&(start..len.min(start + CHUNK_BYTES))) {
+                if sectors.binary_search_by_key(&sector, |cached| cached.sector).is_err() {
+                    self.read_medium(sector * size, &mut buffer);
+                    hash ^= hash_of(sector, &buffer);
+                }
             }
         }
         (len, hash)

@@ -7,6 +7,7 @@ mod writeback;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::OnceLock;
 
 use serde::{Deserialize, Serialize};
 
@@ -69,6 +70,8 @@ pub(super) struct Cached {
     /// Bytes that were replaced since the sector was read from the medium. If there are gaps between them, some are
     /// missing here.
     written: Range<usize>,
+    /// That of `bytes`, once an enumeration of crashes has needed it.
+    hash: OnceLock<u64>,
 }
 
 /// What happens to a cached sector when it is synced.
@@ -296,8 +299,10 @@ impl Contents {
     /// Changes a byte in the cache and on the medium, wherever it has the value `from`.
     pub(super) fn replace_byte(&mut self, offset: u64, [from, to]: [u8; 2]) {
         let size = self.sector_bytes as u64;
-        let cached =
-            self.cached.get_mut(&(offset / size)).map(|cached| &mut cached.bytes[to_index(offset % size)]);
+        let cached = self.cached.get_mut(&(offset / size)).map(|cached| {
+            cached.hash.take();
+            &mut cached.bytes[to_index(offset % size)]
+        });
         if let Some(byte) = cached.filter(|byte| **byte == from) {
             *byte = to;
         }
@@ -477,6 +482,7 @@ impl Contents {
             cached.written = joined(&cached.written, within..within + count);
             cached.last_write = write;
             cached.effect = effect;
+            cached.hash.take();
             rest = &rest[count..];
             at += count as u64;
         }
@@ -494,6 +500,7 @@ impl Contents {
                 last_write: write,
                 effect: WriteEffect::Written,
                 written: 0..0,
+                hash: OnceLock::new(),
             }
         });
         // A lost sector must be written again as a whole, so it counts from this write on. Otherwise the earliest write

@@ -31,20 +31,25 @@ pub struct Plan {
 #[derive(Clone, Copy, Debug)]
 pub struct Reach {
     /// Number of the dirty files that were used last.
-    pub files: usize,
+    pub(in crate::disk) files: usize,
     /// Number of the last writes to each.
-    pub writes: usize,
+    pub(in crate::disk) writes: usize,
     /// Number of the last changes of metadata. Unless it is 0, one more plan loses all of them.
-    pub records: usize,
+    pub(in crate::disk) records: usize,
     /// A file to which the first two limits do not apply.
-    pub whole_file: Option<u32>,
+    pub(in crate::disk) whole_file: Option<InodeId>,
 }
 
 impl Reach {
     /// For most points.
     pub const RECENT: Self = Self { files: 4, writes: 4, records: 4, whole_file: None };
     /// For the last point.
-    pub const ALL: Self = Self { files: usize::MAX, writes: usize::MAX, records: 64, whole_file: None };
+    pub(in crate::disk) const ALL: Self =
+        Self { files: usize::MAX, writes: usize::MAX, records: 64, whole_file: None };
+
+    pub(in crate::disk) const fn before_sync(file: Option<InodeId>) -> Self {
+        Self { whole_file: file, records: Self::ALL.records, ..Self::RECENT }
+    }
 }
 
 impl Plan {
@@ -139,7 +144,7 @@ impl Disks {
             .find(|it| matches!(it.request, Request::Sync { .. } | Request::SyncDir { .. }));
         let reach = match sync {
             _ if is_last_point => Reach::ALL,
-            Some(sync) => Reach { whole_file: sync.inode, records: Reach::ALL.records, ..Reach::RECENT },
+            Some(sync) => Reach::before_sync(sync.inode),
             None => Reach::RECENT,
         };
         let disk = &mut self.nodes[node.0 as usize];

@@ -15,7 +15,7 @@ use samestep_provider_traits::{Attributes, Creation, NewEntry};
 
 use super::operation::{Operation, Request, Response};
 use super::tree::{InodeId, Tree};
-use super::{Disk, Disks, UserId};
+use super::{Disk, Disks, Reach, UserId};
 use crate::kernel::NodeId;
 use crate::kernel::time::SimTime;
 use snapshot::{Footprint, Snapshot};
@@ -132,7 +132,8 @@ pub(super) struct Recorder {
     recording: Recording,
     /// The last path of each open file, by its handle.
     paths: BTreeMap<u32, PathBuf>,
-    free_blocks: Option<u64>,
+    fill: Option<Fill>,
+    used_blocks: u64,
     /// Those of the current call.
     needed_blocks: u64,
     written_bytes: usize,
@@ -152,10 +153,25 @@ impl Recording {
     pub const BYTES_MAX: usize = 256 << 20;
     /// Maximum number of changes, opens and closes.
     pub const CALLS_MAX: usize = 200_000;
+
+    /// The changes that power cuts after a step lose alone. Only a last chance to lose a change has a far reach.
+    pub fn reach(&self, step: usize, is_far: bool) -> Option<Reach> {
+        if is_far {
+            let Some(next) = self.steps.get(step + 1) else { return Some(Reach::ALL) };
+            return matches!(next.action, Action::Sync { .. } | Action::SyncDirectory)
+                .then_some(Reach::before_sync(next.file));
+        }
+        // The journal keeps the order of all other calls. Its rollback would only give the states of earlier steps.
+        let can_overtake = matches!(
+            self.steps[step].action,
+            Action::Write { is_overwrite: true, .. } | Action::Sync { .. } | Action::Output | Action::End
+        );
+        Some(if can_overtake { Reach::RECENT } else { Reach { records: 0, ..Reach::RECENT } })
+    }
 }
 
 impl Disks {
-    pub(crate) fn begin_recording(&mut self, node: NodeId, start: Option<&Snapshot>, fill: Option<Fill>) {
+    pub(crate) fn begin_recording(&mut self, node: NodeId, start: Option<&Snapshot>) {
         let disk = &mut self.nodes[node.0 as usize];
         assert!(
             disk.journal.is_some() && disk.boot == 0 && disk.handles.is_empty(),
@@ -174,7 +190,8 @@ impl Disks {
         let mut recorder = Recorder {
             recording,
             paths: BTreeMap::new(),
-            free_blocks: fill.map(|fill| fill.blocks),
+            fill: None,
+            used_blocks: 0,
             needed_blocks: 0,
             written_bytes: 0,
             output: [0; 2],
@@ -182,6 +199,10 @@ impl Disks {
         };
         recorder.add_step(SimTime::ZERO, Action::Start, PathBuf::new(), None);
         disk.recorder = Some(Box::new(recorder));
+    }
+
+    pub(crate) fn plan_fill(&mut self, node: NodeId, fill: Fill) {
+        self.nodes[node.0 as usize].recorder.as_mut().expect("a recording must have begun").fill = Some(fill);
     }
 
     pub(crate) fn record_output(&mut self, node: NodeId, now: SimTime, stream: usize, count: usize) {
@@ -295,7 +316,7 @@ impl Disk {
             || events.len().max(steps.len()) > Recording::CALLS_MAX
         {
             recorder.recording.is_cut_short = true;
-            recorder.free_blocks = Some(0);
+            recorder.fill = Some(Fill { blocks: 0 });
         }
     }
 }
@@ -304,10 +325,9 @@ impl Recorder {
     /// Takes blocks for a call. Returns their number if the space is limited.
     pub(super) fn allocate(&mut self, needed: u64) -> Option<u64> {
         self.needed_blocks = needed;
-        let free = self.free_blocks.as_mut()?;
-        let granted = needed.min(*free);
-        *free -= granted;
-        Some(granted)
+        let granted = self.fill.map(|fill| needed.min(fill.blocks.saturating_sub(self.used_blocks)));
+        self.used_blocks += granted.unwrap_or(needed);
+        granted
     }
 
     fn add_step(&mut self, now: SimTime, action: Action, path: PathBuf, file: Option<InodeId>) -> &mut Step {
