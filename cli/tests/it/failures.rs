@@ -49,7 +49,7 @@ fn a_failure_is_reported_saved_replayed_and_inspected() {
         r"if test -e /once; then printf 'second <start> & \033]0;x\007\n'; exit 1; fi
         : >/once; sync; while :; do date +%N | tee -a /log; sleep 1; done",
     );
-    project.expect("test --fail-fast --report out/r.json --report out/r.xml", 1, "shrunk from");
+    project.expect("test --fail-fast --report out/r.json --report out/r.xml", 1, "each fault is needed");
     let json: Value = serde_json::from_str(&project.read("out/r.json")).unwrap();
     assert_eq!(
         [&json["verdict"], &json["causes"][0]["command"]],
@@ -289,4 +289,21 @@ x-samestep: {clients: [c], duration: 6s}
     let seed = (0..16).find(|seed| search(seed, "--fail-fast").contains("lose power")).unwrap();
     let best = search(&seed, "");
     assert!(!best.contains("lose power"), "{best}");
+}
+
+#[test]
+fn the_client_for_two_commands_finds_a_loss_and_needs_a_confirmed_write() {
+    if let Err(error) = Command::new("redis-server").arg("--version").output() {
+        return skip(&Capability::Server.missing(format!("redis-server: {error}")));
+    }
+    let project = require!(Project::copy_of("../examples/compose-write-read"));
+    project.write(
+        "compose.override.yaml",
+        "x-samestep: {duration: 3s}\nservices: {db: {healthcheck: {interval: 10s}}}",
+    );
+    project.expect("test --fail-fast --shrink 0", 1, "was confirmed, and cannot be read");
+    project.write(".env", "FSYNC=always");
+    project.expect("up", 0, "confirmed writes are there");
+    project.write(".env", "FSYNC=always --maxmemory 1");
+    project.expect("up", 1, "no write is confirmed after the faults; the last answer was \"OOM");
 }
