@@ -101,3 +101,46 @@ fn a_pass_names_a_failure_that_no_server_has_met() {
 fn a_disk_is_lost_only_if_its_server_has_a_replica() {
     require!(with_script("exec sleep infinity", "lost_disk")).expect("test", 2, "that has a replica");
 }
+
+#[test]
+fn a_full_disk_can_cut_the_first_write_to_a_file_short() {
+    let script = "while sleep 0.25; do
+    dd if=/dev/zero of=/data/new bs=40000 count=1 2>/dev/null || test ! -s /data/new || : >/data/short
+    test ! -e /data/short || { echo a write was short >&2; exit 1; }
+done";
+    require!(with_script(script, "full_disk")).expect(
+        "test --runs 8 --fail-fast --shrink 0",
+        1,
+        "a write was short",
+    );
+}
+
+#[test]
+fn the_report_names_each_changed_file_and_no_unlinked_one() {
+    let project = require!(Project::new(
+        "
+services: {a: {command: /server, working_dir: /data, volumes: [./server:/server:ro, /data]}}
+x-samestep: {duration: 4s}
+"
+    ));
+    project.script(
+        "server",
+"test ! -e file1 || test $(grep -L text file* | wc -l) -lt 8 || { echo lost: $(grep -L text file*) >&2; exit 1; }
+touch $(seq -f file%g 20); exec 3>scratch; rm scratch; sync; sleep 2.1
+for name in file*; do echo text >>$name; done; echo text >&3
+exec sleep infinity");
+    let text = project.expect("test --fail-fast --shrink 0", 1, "lost: file");
+    let mut lost = text[text.find("failure at").unwrap()..]
+        .split_once("lost: ")
+        .unwrap()
+        .1
+        .lines()
+        .next()
+        .unwrap()
+        .split(' ');
+    let report = project.read("sim-failures/1/report.txt");
+    assert!(
+        lost.all(|name| report.contains(&format!("a: data/{name}\n"))) && !report.contains("of #"),
+        "{report}"
+    );
+}

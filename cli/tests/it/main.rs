@@ -3,6 +3,7 @@
 mod abandoned;
 mod assertions;
 mod broken_examples;
+mod crash;
 mod debugger;
 mod disks;
 mod exits;

@@ -1,10 +1,11 @@
 //! Holds sim's model of ext4 to the recorded states, in both directions.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::rc::Rc;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use ext4_states::{
@@ -12,6 +13,8 @@ use ext4_states::{
 };
 use samestep_provider_traits::workload::Shutdown;
 use samestep_provider_traits::{Attributes, File, NewEntry, OpenOptions, StorageProvider};
+use samestep_sim::command::{ImageEntry, ImageKind};
+use samestep_sim::crash::{Action, Recording, Scope, Walk, run_once};
 use samestep_sim::{Chaos, Check, Down, SimContext, StorageConfiguration, Test};
 
 #[test]
@@ -43,6 +46,72 @@ fn small_sectors_add_only_torn_pages() {
             assert!(state.split(' ').any(has_tear), "{pattern}: {state}");
         }
     }
+}
+
+#[test]
+fn the_enumeration_reaches_most_recorded_states_and_invents_none() {
+    let (recorded, enumerated) = (recorded(), enumerated());
+    let invented = enumerated.without(&recorded).without(&explained());
+    let missing = recorded.without(&enumerated);
+    let count = |table: &Table| table.0.values().flatten().count();
+    assert!(invented.0.is_empty(), "the model cannot reach:\n{invented}");
+    assert!(count(&missing) <= 10, "of {} states, the enumeration misses:\n{missing}", count(&recorded));
+}
+
+/// The states that `samestep crash` tries.
+fn enumerated() -> Table {
+    let mut table = Table::default();
+    for pattern in patterns().into_iter().map(Arc::new) {
+        let recording = record(&pattern);
+        let mut walk = Walk::new(&recording, Scope::Below("".into()));
+        let mut by_digest = BTreeMap::new();
+        for (index, step) in recording.steps.iter().enumerate().filter(|(_, step)| step.output[0] > 0) {
+            walk.advance(index);
+            let reaches = [false, true].into_iter().filter_map(|is_far| recording.reach(index, is_far));
+            for plan in reaches.flat_map(|reach| walk.plans(reach)).collect::<Vec<_>>() {
+                let state = describe(walk.snapshot(plan).entries().iter().map(file_of));
+                assert_eq!(*by_digest.entry(walk.state(plan).digest).or_insert_with(|| state.clone()), state);
+                table.add(
+                    pattern.name,
+                    state,
+                    if step.action == Action::End { Phase::After } else { Phase::During },
+                );
+            }
+        }
+    }
+    table
+}
+
+/// One byte of output marks the end of the setup.
+fn record(pattern: &Arc<Pattern>) -> Recording {
+    let (sender, recordings) = mpsc::channel();
+    let (failure, _) = run_once(0, &|test| {
+        test.ext4_disks();
+        let shared = (Arc::clone(pattern), sender.clone());
+        test.client("program", move |node| {
+            let (pattern, sender) = shared.clone();
+            async move {
+                node.begin_recording(None, &[])?;
+                set_up(&node, &pattern).await?;
+                node.record_output(0, 1);
+                for step in &pattern.steps {
+                    perform(&node, step).await?;
+                }
+                Ok(sender.send(node.end_recording())?)
+            }
+        });
+    });
+    assert_eq!(failure, None);
+    recordings.try_recv().unwrap()
+}
+
+fn file_of(entry: &ImageEntry) -> (&str, u32, Vec<u8>) {
+    let ImageKind::File { len, data, .. } = &entry.kind else { panic!("a pattern must make only files") };
+    let mut bytes = vec![0; usize::try_from(*len).unwrap()];
+    for (offset, part) in data {
+        bytes[usize::try_from(*offset).unwrap()..][..part.len()].copy_from_slice(part);
+    }
+    (entry.path.to_str().unwrap(), entry.mode, bytes)
 }
 
 fn recorded() -> Table {

@@ -22,7 +22,8 @@ fn every_disk_call_of_a_server_is_a_crash_point() {
     };
     let report = search(1).crash_points(1).report(|test| define(test, false));
     // Each server creates, writes, syncs, renames and syncs. The end of the workload is a crash point too.
-    assert_eq!((report.is_ok(), report.crash_points(), report.runs()), (true, 11, 1 + 3 * 11));
+    assert_eq!((report.is_ok(), report.crash_points()), (true, 11));
+    assert!((1 + 4 * 11..8 * 11).contains(&report.runs()), "{} runs", report.runs());
     assert!(report.text().contains("11 crash points were tried"), "{}", report.text());
 
     let report = search(1).crash_points(1).report(|test| define(test, true));
@@ -69,4 +70,35 @@ fn a_crash_leaves_the_old_or_the_new_length_of_a_resize() {
     });
     let lengths: Vec<i64> = report.assertions()["length"].buckets.keys().map(|values| values[0]).collect();
     assert_eq!(lengths, [0, 1_000, 5_000]);
+}
+
+#[test]
+fn one_seed_loses_each_write_alone_and_all_data_of_a_new_name() {
+    for has_ext4 in [false, true] {
+        let report = search(1).crash_points(1).report(|test| {
+            if has_ext4 {
+                test.ext4_disks();
+            }
+            let _server = test.node("server", 1, |node| async move {
+                let mut zeroed = 0_u32;
+                for index in 0..8 {
+                    let name = index.to_string();
+                    if node.boot() == 0 {
+                        create(&node, &name).await?.write_all_at(b"tea".to_vec(), 0).await.0?;
+                        continue;
+                    }
+                    let Some(bytes) = read(&node, &name).await?.filter(|it| it.len() == 3) else {
+                        return Ok(());
+                    };
+                    zeroed |= u32::from(bytes == [0; 3]) << index;
+                }
+                samestep_sim::assert_sometimes_each!("zeroed files", [zeroed]);
+                Ok(())
+            });
+            wait(test);
+        });
+        let seen: Vec<i64> =
+            report.assertions()["zeroed files"].buckets.keys().map(|values| values[0]).collect();
+        assert!((0..8).map(|index| 1 << index).chain([255]).all(|it| seen.contains(&it)), "{seen:?}");
+    }
 }

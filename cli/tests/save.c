@@ -1,0 +1,39 @@
+// Replaces the contents of the file `data` with 10,000 letters n. Each argument is one step.
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+enum { LENGTH = 10000 };
+static char bytes[LENGTH];
+static int file;
+
+#define STEP(name, succeeds) \
+    if (strcmp(step, name) == 0) return (succeeds)
+
+static int perform(const char *step) {
+    STEP("open", (file = open("data", O_RDWR)) >= 0);
+    STEP("truncate", (file = creat("data", 0644)) >= 0);
+    STEP("temporary", (file = creat("data.new", 0644)) >= 0);
+    STEP("write", write(file, bytes, LENGTH) == LENGTH);
+    STEP("write-some", write(file, bytes, LENGTH) > 0);
+    STEP("store", memset(mmap(0, LENGTH, PROT_WRITE, MAP_SHARED, file, 0), 'n', LENGTH) != 0);
+    STEP("fsync", fsync(file) == 0);
+    STEP("fdatasync", fdatasync(file) == 0);
+    STEP("rename", rename("data.new", "data") == 0);
+    STEP("unlink", unlink("data") == 0);
+    STEP("move-aside", rename("data", "data.old") == 0);
+    STEP("link-aside", link("data", "data.old") == 0);
+    STEP("dirsync", fsync(open(".", O_RDONLY)) == 0);
+    STEP("confirm", write(1, "saved\n", 6) == 6);
+    STEP("wait", sleep(60) == 0);
+    return 0;
+}
+
+int main(int argc, char **argv) {
+    memset(bytes, 'n', LENGTH);
+    for (int index = 1; index < argc; index++)
+        if (!perform(argv[index])) return 1;
+    return 0;
+}
