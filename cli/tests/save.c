@@ -1,4 +1,4 @@
-// Replaces the contents of the file `data` with 10,000 letters n. Each argument is one step.
+// Saves 10,000 letters n in the file `data`. Each argument is one step.
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
@@ -15,6 +15,7 @@ static int file;
 static int perform(const char *step) {
     STEP("open", (file = open("data", O_RDWR)) >= 0);
     STEP("truncate", (file = creat("data", 0644)) >= 0);
+    STEP("append", (file = open("data", O_WRONLY | O_APPEND)) >= 0);
     STEP("temporary", (file = creat("data.new", 0644)) >= 0);
     STEP("write", write(file, bytes, LENGTH) == LENGTH);
     STEP("write-some", write(file, bytes, LENGTH) > 0);

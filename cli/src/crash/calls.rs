@@ -16,17 +16,19 @@ pub(super) enum Mistake {
     IgnoredError,
     UnsyncedDirectory,
     UnsyncedData,
+    TornAppend,
 }
 
 impl Mistake {
     /// In the order of their numbers.
-    pub(super) const ALL: [Self; 6] = [
+    pub(super) const ALL: [Self; 7] = [
         Self::RewriteInPlace,
         Self::RenameWithoutSync,
         Self::RemovalFirst,
         Self::IgnoredError,
         Self::UnsyncedDirectory,
         Self::UnsyncedData,
+        Self::TornAppend,
     ];
 
     /// The mistake by which the file at `path` is in a bad state after `steps`.
@@ -40,20 +42,18 @@ impl Mistake {
                     path.starts_with(it) && (it == step.path || !matches!(step.action, Action::Link { .. }))
                 })
         };
+        let is_write = |step: &&Step| matches!(step.action, Action::Write { .. });
         let rewrites = |step: &&Step| {
             matches!(
                 step.action,
-                Action::Truncate
-                    | Action::Resize(_)
-                    | Action::PartOfWrite { .. }
-                    | Action::Write { is_overwrite: true, .. }
+                Action::Truncate | Action::Resize(_) | Action::Write { is_overwrite: true, .. }
             )
         };
         let Some(index) = history.iter().rposition(changes_entry) else {
             return if history.iter().any(rewrites) {
                 Some(Self::RewriteInPlace)
             } else {
-                has_lost_data.then_some(Self::UnsyncedData)
+                history.iter().any(is_write).then_some(Self::TornAppend)
             };
         };
         let (earlier, last, later) = (&history[..index], history[index], &history[index..]);
@@ -70,7 +70,6 @@ impl Mistake {
         } else if earlier.iter().any(|step| has_failed(step)) {
             Some(Self::IgnoredError)
         } else {
-            let is_write = |step: &&Step| matches!(step.action, Action::Write { .. });
             let is_unwritten =
                 earlier.iter().any(|step| step.action == Action::Create) && !earlier.iter().any(is_write);
             (has_lost_data || is_unwritten || later.iter().any(is_write)).then_some(Self::RenameWithoutSync)
@@ -94,11 +93,19 @@ impl Mistake {
             Self::UnsyncedDirectory => {
                 "the directory is not synced. Open it and fsync it after a rename, a creation or a removal"
             }
+            Self::TornAppend => {
+                "an append can be cut short or leave zeros. Call fsync before anything depends on it, and let readers drop a broken end"
+            }
             Self::UnsyncedData => {
                 "the data is not synced. Call fsync on the file before anything depends on it"
             }
         }
     }
+}
+
+/// The steps up to `last`, and the rest of its write.
+pub(super) fn whole_calls(steps: &[Step], last: usize) -> &[Step] {
+    &steps[..=last + usize::from(matches!(steps[last].action, Action::PartOfWrite { .. }))]
 }
 
 pub(super) const fn is_sync(step: &Step) -> bool {

@@ -82,10 +82,14 @@ impl<'a> Finding<'a> {
             let state = self.left.get(*path).or(old.get(*path).filter(|_| !untouched.contains_key(*path)));
             let is_directory =
                 [&self.left, &self.seen, new].iter().any(|it| it.get(*path) == Some(&FileState::Directory));
-            (is_lost(path) || state != new.get(*path) && !is_directory)
-                && check.recording.footprint.contains(path)
+            is_lost(path) || state != new.get(*path) && !is_directory
         };
         let mut suspects: Vec<PathBuf> = all.into_iter().filter(is_suspect).cloned().collect();
+        // A check that has opened none of them may have listed their directory.
+        let is_opened = |path: &PathBuf| check.recording.footprint.contains(path);
+        if suspects.iter().any(is_opened) {
+            suspects.retain(is_opened);
+        }
         let message = check.last_lines().concat();
         suspects.sort_by_cached_key(|path| {
             let is_named = path.file_name().is_some_and(|name| message.contains(&*name.to_string_lossy()));
@@ -180,7 +184,8 @@ impl<'a> Finding<'a> {
         let state = self.state_of(path);
         let is_lost = self.left.get(path) != self.seen.get(path);
         let is_old = state == self.baseline.old.get(path).copied().unwrap_or(FileState::Missing);
-        let mistake = Mistake::find(self.steps(), path, is_lost);
+        let mistake =
+            Mistake::find(calls::whole_calls(&self.aftermath.run.recording.steps, self.step), path, is_lost);
         let history = calls::history(self.steps(), path);
         let last_data = history.iter().rfind(|step| {
             matches!(

@@ -104,7 +104,9 @@ impl Machine {
                 path.filter(|path| path.canonicalize().is_ok_and(|it| it.is_file() && is_bindable(&it)))
             {
                 self.add_program(&path);
-                interpreter(&path).iter().for_each(|interpreter| self.add_program(interpreter));
+                if let Some(interpreter) = interpreter(&path) {
+                    self.add_program(&interpreter);
+                }
             }
         }
     }

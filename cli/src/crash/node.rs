@@ -145,7 +145,7 @@ impl Node {
             match job {
                 Job::Command { space: Space::Until(fill), .. } => context.plan_fill(*fill),
                 Job::Command { space: Space::Swept(sweep), .. } => {
-                    context.plan_fill(sweep.branch(context).await)
+                    context.plan_fill(sweep.branch(context).await);
                 }
                 _ => {}
             }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use samestep_sim::crash::{CrashState, FileState, Fill, Plan, Walk, map_in_order};
 
 use super::baseline::Baseline;
-use super::calls::Mistake;
+use super::calls::{Mistake, whole_calls};
 use super::full_disk::{Outcome, Trials};
 use super::judge::{Judge, Verdict};
 use super::node::{Aftermath, Moment, NoVerdict, Node};
@@ -217,7 +217,7 @@ impl<'a> Search<'a> {
                     let path = &baseline.compared[index];
                     let mistake = match state.files[index] {
                         FileState::Missing => Some(Mistake::RemovalFirst),
-                        _ => Mistake::find(&baseline.steps()[..=step], path, has_lost_data),
+                        _ => Mistake::find(whole_calls(baseline.steps(), step), path, has_lost_data),
                     };
                     self.blame(crash, Key::Comparison(mistake), Some(baseline.subject().show(path)))
                 });
@@ -240,7 +240,9 @@ impl<'a> Search<'a> {
             };
             match known.map_or_else(learn, Ok) {
                 Ok(verdict) => {
-                    crashes.into_iter().for_each(|crash| self.take_verdict(crash, verdict.clone()))
+                    for crash in crashes {
+                        self.take_verdict(crash, verdict.clone());
+                    }
                 }
                 Err(reason) => self.give_up(step, &reason),
             }
