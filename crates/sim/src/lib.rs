@@ -161,9 +161,9 @@ pub mod command {
 #[doc(hidden)]
 pub mod crash {
     pub use crate::campaign::command::crash::{map_in_order, run_once, write_failures};
-    pub use crate::disk::recording::snapshot::{Footprint, Snapshot};
-    pub use crate::disk::recording::walk::Walk;
-    pub use crate::disk::recording::{Action, Fill, Recording, Step};
+    pub use crate::disk::crash::recording::snapshot::{Footprint, Snapshot};
+    pub use crate::disk::crash::recording::walk::Walk;
+    pub use crate::disk::crash::recording::{Action, Fill, Recording, Step};
     pub use crate::disk::{CrashState, FileState, Plan, Reach, Scope};
 }
 

@@ -15,7 +15,7 @@
 pub(crate) mod choice_site;
 pub(crate) mod config;
 mod contents;
-mod crash;
+pub(crate) mod crash;
 mod device;
 mod direct;
 pub(crate) mod fault_budget;
@@ -25,7 +25,6 @@ pub(crate) mod medium;
 mod operation;
 mod perform;
 mod read;
-pub(crate) mod recording;
 mod sync;
 #[cfg(test)]
 mod tests;
@@ -154,7 +153,7 @@ struct Disk {
     failure: Failure,
     /// Whether [`Self::failure`] has lost pages, which may still be in the cache.
     has_lost_pages: bool,
-    recorder: Option<Box<recording::Recorder>>,
+    recorder: Option<Box<crash::recording::Recorder>>,
 }
 
 /// An open file.

@@ -81,18 +81,18 @@ fn one_seed_loses_each_write_alone_and_all_data_of_a_new_name() {
             }
             let _server = test.node("server", 1, |node| async move {
                 let mut zeroed = 0_u32;
+                let mut is_complete = true;
                 for index in 0..8 {
                     let name = index.to_string();
                     if node.boot() == 0 {
                         create(&node, &name).await?.write_all_at(b"tea".to_vec(), 0).await.0?;
                         continue;
                     }
-                    let Some(bytes) = read(&node, &name).await?.filter(|it| it.len() == 3) else {
-                        return Ok(());
-                    };
+                    let bytes = read(&node, &name).await?.unwrap_or_default();
+                    is_complete &= bytes.len() == 3;
                     zeroed |= u32::from(bytes == [0; 3]) << index;
                 }
-                samestep_sim::assert_sometimes_each!("zeroed files", [zeroed]);
+                samestep_sim::assert_sometimes_each!("zeroed files", [if is_complete { zeroed } else { 0 }]);
                 Ok(())
             });
             wait(test);

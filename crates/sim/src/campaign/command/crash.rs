@@ -9,8 +9,8 @@ use samestep_provider_traits::{Attributes, StorageProvider};
 
 use crate::campaign::check::test_scenario;
 use crate::campaign::parallel::run_in_order;
-use crate::disk::recording::snapshot::Snapshot;
-use crate::disk::recording::{Fill, Recording};
+use crate::disk::crash::recording::snapshot::Snapshot;
+use crate::disk::crash::recording::{Fill, Recording};
 use crate::report::FailureDirectory;
 use crate::run::request::{Request, Scenario};
 use crate::scenario::Test;

@@ -3,6 +3,7 @@
 pub(super) mod losses;
 mod pages;
 pub(super) mod plan;
+pub(crate) mod recording;
 pub(super) mod shared;
 pub(super) mod states;
 

@@ -13,9 +13,9 @@ use std::time::{Duration, SystemTime};
 use samestep_provider_traits::simulator::{Contents, User};
 use samestep_provider_traits::{Attributes, Creation, NewEntry};
 
-use super::operation::{Operation, Request, Response};
-use super::tree::{InodeId, Tree};
-use super::{Disk, Disks, Reach, UserId};
+use crate::disk::operation::{Operation, Request, Response};
+use crate::disk::tree::{InodeId, Tree};
+use crate::disk::{Disk, Disks, Reach, UserId};
 use crate::kernel::NodeId;
 use crate::kernel::time::SimTime;
 use snapshot::{Footprint, Snapshot};
@@ -128,7 +128,7 @@ struct Call {
 }
 
 #[derive(Debug)]
-pub(super) struct Recorder {
+pub(in crate::disk) struct Recorder {
     recording: Recording,
     /// The last path of each open file, by its handle.
     paths: BTreeMap<u32, PathBuf>,
@@ -143,7 +143,7 @@ pub(super) struct Recorder {
 
 /// The facts that a call changes.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Before {
+pub(in crate::disk) struct Before {
     next_inode: InodeId,
     len: u64,
 }
@@ -238,7 +238,7 @@ impl Disks {
 
 impl Disk {
     /// `next_inode` is from before the preload, so that the entry gets the same number in the recording.
-    pub(super) fn record_preload(
+    pub(in crate::disk) fn record_preload(
         &mut self,
         next_inode: InodeId,
         path: &Path,
@@ -254,21 +254,21 @@ impl Disk {
         tree.preload(path, contents, attributes)
     }
 
-    pub(super) fn record_close(&mut self, now: SimTime, handle: u32) {
+    pub(in crate::disk) fn record_close(&mut self, now: SimTime, handle: u32) {
         if let Some(recorder) = self.recorder.as_mut().filter(|it| !it.recording.is_cut_short) {
             recorder.paths.remove(&handle);
             recorder.recording.events.push((now, Event::Close(handle)));
         }
     }
 
-    pub(super) fn before_call(&self, operation: &Operation) -> Before {
+    pub(in crate::disk) fn before_call(&self, operation: &Operation) -> Before {
         Before {
             next_inode: self.tree.next_inode,
             len: operation.inode.map_or(0, |it| self.tree.file(it).contents.len()),
         }
     }
 
-    pub(super) fn record_call(
+    pub(in crate::disk) fn record_call(
         &mut self,
         now: SimTime,
         operation: &Operation,
@@ -323,7 +323,7 @@ impl Disk {
 
 impl Recorder {
     /// Takes blocks for a call. Returns their number if the space is limited.
-    pub(super) fn allocate(&mut self, needed: u64) -> Option<u64> {
+    pub(in crate::disk) fn allocate(&mut self, needed: u64) -> Option<u64> {
         self.needed_blocks = needed;
         let granted = self.fill.map(|fill| needed.min(fill.blocks.saturating_sub(self.used_blocks)));
         self.used_blocks += granted.unwrap_or(needed);
