@@ -30,21 +30,22 @@ use std::time::Instant;
 
 use crate::Result;
 use crate::args::CrashArgs;
+use crate::report::Report;
 use crate::terminal::{note, print};
 use baseline::Baseline;
 use node::NoVerdict;
 pub(crate) use replay::{is_failure, replay};
-use report::Report;
 use search::Search;
 use subject::Subject;
 
 /// Returns the exit code.
 pub(crate) fn run(args: &CrashArgs) -> Result<u8> {
     // The pass of an earlier search must not outlive an error or a signal.
-    Report::inconclusive("the search did not end: it was interrupted, or had an error".to_owned())
-        .write(&args.report)?;
-    let report = match search(args) {
-        Err(error) if error.is::<NoVerdict>() => Report::inconclusive(error.to_string()),
+    Report::unended(None).write(&args.report)?;
+    let mut report = match search(args) {
+        Err(error) if error.is::<NoVerdict>() => {
+            Report { reason: Some(error.to_string()), ..Report::unended(None) }
+        }
         report => report?,
     };
     print(&report.text());
@@ -54,10 +55,12 @@ pub(crate) fn run(args: &CrashArgs) -> Result<u8> {
 
 fn search(args: &CrashArgs) -> Result<Report> {
     let faults = args.faults()?;
-    let baseline = Baseline::run(Subject::new(args)?)?;
+    let subject = Subject::new(args)?;
+    let failures = samestep_sim::crash::Failures::new(&args.output);
+    let baseline = Baseline::run(subject)?;
     let deadline = args.time.and_then(|time| Instant::now().checked_add(time));
     let jobs = args.jobs.or(available_parallelism().ok()).map_or(1, NonZeroUsize::get);
     note("the command works without faults, so the search begins");
     let results = Search::new(&baseline, &faults, jobs, deadline).run();
-    Report::of_search(&baseline, results, &args.output)
+    report::of_search(&baseline, results, &failures, &args.output)
 }

@@ -41,7 +41,10 @@ impl Report {
             ("Abandoned runs", abandoned.collect()),
             ("Would a longer search pay?", self.plots()),
             ("Properties", table(&[head].into_iter().chain(checks).chain(properties).collect::<Vec<_>>())),
-            ("Runs in which each kind of fault acted", table(&self.fault_table())),
+            (
+                if self.crash.is_some() { "Faults" } else { "Runs in which each kind of fault acted" },
+                table(&self.fault_table()),
+            ),
             ("Notes", notes.concat()),
         ];
         for (heading, body) in sections.iter().filter(|(_, body)| !body.is_empty()) {
@@ -61,7 +64,9 @@ fn article(cause: &Cause) -> String {
             }
         };
         let url: String = directory.bytes().map(encode).collect();
-        format!(r#" · <a href="{url}/timeline.html">timeline</a> · <a href="{url}/report.txt">report</a>"#)
+        let timeline =
+            cause.crash.is_none().then(|| format!(r#" · <a href="{url}/timeline.html">timeline</a>"#));
+        format!(r#"{} · <a href="{url}/report.txt">report</a>"#, timeline.unwrap_or_default())
     });
     let [title, command, story] =
         [&headline(&cause.message), &cause.command, &cause.story].map(|it| escaped(it));

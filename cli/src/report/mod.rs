@@ -53,6 +53,25 @@ pub(crate) struct Report {
     pub(crate) shard: Option<Shard>,
     /// The command that takes a replay line as its last argument.
     pub(crate) replayer: String,
+    #[serde(flatten, skip_deserializing)]
+    pub(crate) crash: Option<CrashSummary>,
+}
+
+/// The parts that only `samestep crash` has.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct CrashSummary {
+    pub(crate) points: usize,
+    pub(crate) points_left: usize,
+    pub(crate) crashes: serde_json::Value,
+    /// Replaces the table of faults.
+    #[serde(skip)]
+    pub(crate) table: Vec<Vec<String>>,
+    /// The numbers of states and points, in words.
+    #[serde(skip)]
+    pub(crate) extent: String,
+    /// The rule that each state must meet.
+    #[serde(skip)]
+    pub(crate) rule: String,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,6 +116,9 @@ pub(crate) struct Cause {
     pub(crate) known_entry: Option<String>,
     /// The line that the regression file has gained.
     pub(crate) regression: Option<String>,
+    /// The further keys of `samestep crash`, whose failures have no timeline.
+    #[serde(flatten, skip_deserializing)]
+    pub(crate) crash: Option<serde_json::Value>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -214,11 +236,15 @@ impl Report {
 
     /// The verdict in capitals, and the rest of its line.
     fn conclusion(&self) -> (&'static str, String) {
-        let runs = counted(self.runs, "run");
+        let runs =
+            self.crash.as_ref().map_or_else(|| counted(self.runs, "run"), |crash| crash.extent.clone());
         match self.verdict {
             Verdict::Inconclusive => ("INCONCLUSIVE", self.reason.clone().unwrap_or_default()),
             Verdict::Failed => ("FAILED", format!("{} of {runs}", self.failed_runs)),
             Verdict::Passed => {
+                if let Some(crash) = &self.crash {
+                    return ("PASSED", format!("{runs}. In each, {}", crash.rule));
+                }
                 let most = self.checks.values().copied().max().unwrap_or(0);
                 let runs = if most < self.runs { format!("{most} of {runs}") } else { runs };
                 let mut checks: Vec<_> = self.checks.iter().filter(|(_, runs)| **runs > 0).collect();
@@ -267,6 +293,9 @@ impl Report {
 
     /// The kinds of faults, and then a row for each service. Empty if the search has made no run.
     fn fault_table(&self) -> Vec<Vec<String>> {
+        if let Some(crash) = &self.crash {
+            return crash.table.clone();
+        }
         let mut kinds =
             Vec::from_iter(self.faults.values().flat_map(BTreeMap::keys).collect::<BTreeSet<_>>());
         kinds.sort_by_key(|kind| {
@@ -305,6 +334,9 @@ impl Report {
     }
 
     fn command_of_line(&self, line: &str) -> String {
+        if self.replayer.is_empty() {
+            return String::new();
+        }
         if line.len() > command::TYPED_BYTES_MAX {
             return "(the replay line is too long for a command)".to_owned();
         }

@@ -12,7 +12,7 @@ impl Report {
         let causes: Vec<[usize; 2]> = first_runs.into_iter().zip(1..).map(Into::into).collect();
         let runs = self.runs;
         let answer = match causes.iter().chain(&self.behaviours).map(|[run, _]| runs.min(*run)).max() {
-            _ if runs == 0 => return String::new(),
+            _ if runs == 0 || self.crash.is_some() => return String::new(),
             Some(last) if last > runs / 2 => {
                 format!("Probably: run {last} of {runs} still found something new.")
             }

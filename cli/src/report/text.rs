@@ -11,11 +11,12 @@ impl Report {
     pub(crate) fn text(&self) -> String {
         let mut text = String::new();
         for (number, cause) in (1..).zip(&self.causes).filter(|(_, cause)| !cause.story.is_empty()) {
-            let files = files_text(cause.directory.as_ref());
+            let files = files_text(cause.directory.as_ref().filter(|_| cause.crash.is_none()));
             let _ = write!(text, "\ncause {number} of {}: {}{files}", self.causes.len(), cause.story);
         }
-        text.push('\n');
-        text.extend(self.remarks().into_iter().map(|line| line + "\n"));
+        let remarks = self.remarks();
+        text.extend(remarks.first().map(|_| '\n'));
+        text.extend(remarks.into_iter().map(|line| line + "\n"));
         let (verdict, rest) = self.conclusion();
         let _ = writeln!(text, "{}\n{verdict}: {rest}", self.faults_text());
         for (runs, headline, command) in self.entries() {
@@ -38,7 +39,9 @@ impl Report {
         let widths: Vec<usize> = (0..head.len())
             .map(|column| table.iter().map(|row| row[column].len()).max().unwrap_or(0))
             .collect();
-        let mut text = "\nruns in which each kind of fault acted:\n".to_owned();
+        let mut text =
+            if self.crash.is_some() { "\n" } else { "\nruns in which each kind of fault acted:\n" }
+                .to_owned();
         for row in &table {
             let _ = write!(text, "  {:1$}", row[0], widths[0]);
             text.extend(row.iter().zip(&widths).skip(1).map(|(cell, width)| format!("  {cell:>width$}")));

@@ -160,7 +160,7 @@ pub mod command {
 /// The interface for `samestep crash`. samestep-cli pins this crate's version.
 #[doc(hidden)]
 pub mod crash {
-    pub use crate::campaign::command::crash::{map_in_order, run_once, write_failures};
+    pub use crate::campaign::command::crash::{Failures, map_in_order, run_once};
     pub use crate::disk::crash::recording::snapshot::{Footprint, Snapshot};
     pub use crate::disk::crash::recording::walk::Walk;
     pub use crate::disk::crash::recording::{Action, Fill, Recording, Step};

@@ -34,10 +34,20 @@ pub fn map_in_order<I: Sync, T: Send>(items: &[I], jobs: usize, run: impl Fn(&I)
     results
 }
 
-/// Replaces the failures in `directory`. Each has files, by name and contents. Returns their directories.
-pub fn write_failures(directory: &Path, failures: &[Vec<(String, String)>]) -> io::Result<Vec<PathBuf>> {
-    let directory = FailureDirectory::for_search(directory.to_owned());
-    failures.iter().map(|files| directory.try_write(files)).collect()
+/// The directory for the failures of one search.
+#[derive(Debug)]
+pub struct Failures(FailureDirectory);
+
+impl Failures {
+    /// Removes the earlier failures, unless another search still runs.
+    pub fn new(directory: &Path) -> Self {
+        Self(FailureDirectory::for_search(directory.to_owned()))
+    }
+
+    /// Writes the files of one failure, given by name and contents. Returns its directory.
+    pub fn write(&self, files: &[(String, String)]) -> io::Result<PathBuf> {
+        self.0.try_write(files)
+    }
 }
 
 #[doc(hidden)]
