@@ -44,6 +44,7 @@ fn postgres_refuses_its_exported_files() {
         unprivileged("initdb").args(["-N", "--wal-segsize=1", "data"]).output().unwrap().status.success()
     );
     let report = project.expect(SEARCH, 1, "db exited with code 1");
+    let report = &report[report.find("failure at").unwrap()..];
     let (_, reason) = report.split_once("FATAL:  ").or(report.split_once("PANIC:  ")).unwrap();
     let reason = reason.lines().next().unwrap();
     project.expect("replay sim-failures/1 --export out", 0, "as the crash of db left them");

@@ -353,7 +353,13 @@ fn a_rust_test_has_the_verdict_of_the_command() {
         ("a: {command: sleep infinity}, c: {command: 'true'}", "clients: [c]", 3, "first tenth"),
         (erratic, "clients: [c]", 1, "it keeps running without faults"),
         (dying, "clients: [c], faults: none, known: [code 5]", 3, "before their checks"),
-        ("c: {command: sh -c 'sleep 2; exit 7'}", "clients: [c], known: [code 7]", 0, "known: "),
+        ("c: {command: sh -c 'sleep 2; exit 7'}", "clients: [c], known: [code 7]", 3, "known: "),
+        (
+            "b: {command: sleep 2}, c: {command: sh -c 'exit 7'}",
+            "clients: [b, c], known: [code 7]",
+            0,
+            "known: ",
+        ),
     ];
     for (services, settings, code, text) in cases {
         let files = require!(Project::new(&format!(

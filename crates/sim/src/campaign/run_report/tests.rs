@@ -54,6 +54,10 @@ fn requests(
     let scenario = test_scenario(&define);
     let outcome = scenario.run(&Request::of_seed(7));
     let run = FailedRun {
+        facts: None,
+        found: Replay::of_seed(0),
+        is_abandoned: false,
+        is_saved: false,
         rank: Rank::Ordinary,
         seed: 7,
         shrunk: None,
@@ -109,6 +113,9 @@ fn expensive_runs_get_few_runs_on_ext4() {
                 tape: Tape::new(),
                 hash: run.hash,
                 failures: run.failures.clone(),
+                fault_count: 0,
+                faults_before: 0,
+                is_compose: false,
                 choices_before: 0,
                 runs: 0,
                 is_cut_short: false,

@@ -159,7 +159,11 @@ fn a_pass_needs_a_check_and_work_under_faults() {
     assert_eq!(evidence.doubt(0, false), Some(Doubt::NoCheck));
     assert_eq!(evidence.doubt(1, false), Some(Doubt::BriefClients));
     let with_driver = |has_ended| Evidence {
-        commands: [("driver".to_owned(), CommandSeen { is_driver: true, has_ended })].into(),
+        commands: [(
+            "driver".to_owned(),
+            CommandSeen { is_driver: true, has_ended, has_succeeded: has_ended },
+        )]
+        .into(),
         ..Evidence::default()
     };
     evidence.absorb(with_driver(false));
