@@ -34,13 +34,15 @@ x-samestep:\n  clients: [b, c]\n  faults: none\n";
         project.script(
             "main",
             &format!(r"printf 'FAILED t.py::test_%s - assert 1 == 2\n' {tests}; echo 1 failed in 2s; exit 1"),
-        )
+        );
     };
     fail("1 2");
     let text = project.expect("test --runs 1 --shrink 0", 1, "FAILED: 2 of 2");
     project.write("compose.yaml", &format!("{compose}{}", &text[text.find("  known:").unwrap()..]));
     let text = project.expect("test --runs 1", 0, "not checked: the exit code of c");
     assert!(text.contains("checked the exit code of b;"), "{text}");
+    project.write("main", &project.read("main").replace("exit 1", "echo the ledger is corrupt >&2; exit 1"));
+    project.expect("test --runs 1 --shrink 0", 1, "x c exited with code 1: the ledger is corrupt");
     fail("1 3");
     project.expect("test --runs 1 --shrink 0", 1, "x c exited with code 1: FAILED t.py::test_3");
     project.write("compose.yaml", &format!("{compose}  known: ['c exited with code 1: .. failed in']"));

@@ -4,6 +4,8 @@
 
 use std::fmt;
 
+use super::words::error_line;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FailedTest {
     pub(crate) name: String,
@@ -20,8 +22,13 @@ pub(crate) struct Suite {
     awaited: Option<Reason>,
     /// `go test -v` prints the error before the result.
     go_error: String,
-    /// Whether a runner has summed up its tests. Other programs may print similar lines.
-    has_summary: bool,
+    /// The open groups of `node --test`, each with its indentation.
+    groups: Vec<(usize, String)>,
+    /// The error in each section of pytest, by its heading. Its summary has only as much of it as fits a line.
+    sections: Vec<(String, String)>,
+    follows_error: bool,
+    /// Number of lines in which a runner has summed up its tests. Other programs print lines like those of a test.
+    pub(crate) summaries: usize,
 }
 
 /// The line that has the reason for the last test.
@@ -51,10 +58,9 @@ impl Suite {
     pub(crate) fn failed_tests(&self) -> Vec<FailedTest> {
         let adds_nothing = |index: usize, test: &FailedTest| {
             let is_part = |other: &FailedTest| {
-                other
-                    .name
-                    .strip_prefix(&test.name)
-                    .is_some_and(|rest| rest.starts_with('/') || (rest.is_empty() && other != test))
+                other.name.strip_prefix(&test.name).is_some_and(|rest| {
+                    rest.starts_with('/') || rest.starts_with(" > ") || (rest.is_empty() && other != test)
+                })
             };
             let is_group =
                 test.reason.ends_with(" subtest failed") || test.reason.ends_with(" subtests failed");
@@ -66,21 +72,68 @@ impl Suite {
             .tests
             .iter()
             .enumerate()
-            .filter(|(index, test)| self.has_summary && !adds_nothing(*index, test));
+            .filter(|(index, test)| self.summaries > 0 && !adds_nothing(*index, test));
         tests.map(|(_, test)| test.clone()).collect()
+    }
+
+    /// Keeps the lines that say more about a later one.
+    fn read_context(&mut self, line: &str) {
+        let text = line.trim_start();
+        if let Some(group) = text.strip_prefix("# Subtest: ").or(text.strip_prefix("▶ ")) {
+            let depth = line.len() - text.len();
+            self.groups.retain(|(outer, _)| *outer < depth);
+            self.groups.push((depth, group.to_owned()));
+        }
+        let heading = line.trim_matches(['_', ' ']);
+        if line.starts_with('_')
+            && line.ends_with('_')
+            && !heading.is_empty()
+            && self.sections.len() < TESTS_MAX
+        {
+            self.sections.push((heading.to_owned(), String::new()));
+        }
+        let error = line.strip_prefix("E   ").or((line == "E").then_some(""));
+        if let Some((error, (_, kept))) = error.filter(|_| !self.follows_error).zip(self.sections.last_mut())
+        {
+            error.trim().clone_into(kept);
+        }
+        self.follows_error = error.is_some();
+    }
+
+    /// Removes the section of this test of pytest.
+    fn error_of_section(&mut self, name: &str) -> Option<String> {
+        let wanted = name.split_once("::")?.1.replace("::", ".");
+        let index =
+            self.sections.iter().position(|(heading, error)| *heading == wanted && !error.is_empty())?;
+        Some(self.sections.remove(index).1)
+    }
+
+    /// The name with its groups. After its summary, `node --test` repeats each test without them, which replaces the first.
+    fn whole_name(&mut self, name: &str, line: &str) -> String {
+        let is_same = |test: &FailedTest| test.name.rsplit(" > ").next() == Some(name);
+        if self.summaries > 0
+            && line.starts_with('✖')
+            && let Some(index) = self.tests.iter().position(is_same)
+        {
+            return self.tests.remove(index).name;
+        }
+        let groups = self.groups.iter().filter(|(depth, _)| *depth < line.len() - line.trim_start().len());
+        groups.map(|(_, group)| group.as_str()).chain([name]).collect::<Vec<_>>().join(" > ")
     }
 
     fn read_line(&mut self, line: &str) {
         let text = line.trim_start();
+        self.read_context(line);
         if let Some((name, reason, awaited)) = beginning(line) {
             let reason = if matches!(awaited, Some(Reason::Go)) {
                 std::mem::take(&mut self.go_error)
             } else {
-                reason.to_owned()
+                self.error_of_section(name).unwrap_or_else(|| reason.to_owned())
             };
+            let name = self.whole_name(name, line);
             self.awaited = awaited.filter(|_| self.tests.len() < TESTS_MAX);
             match self.tests.len() {
-                ..TESTS_MAX => self.tests.push(FailedTest { name: name.to_owned(), reason }),
+                ..TESTS_MAX => self.tests.push(FailedTest { name, reason }),
                 TESTS_MAX => {
                     self.tests.push(FailedTest { name: "further tests".to_owned(), reason: String::new() });
                 }
@@ -88,7 +141,7 @@ impl Suite {
             }
             return;
         }
-        self.has_summary |= !self.tests.is_empty() && is_summary(line);
+        self.summaries += usize::from(!self.tests.is_empty() && is_summary(line));
         let of_go = line
             .strip_prefix("    ")
             .and_then(|it| it.split_once(".go:")?.1.split_once(": "))
@@ -149,6 +202,15 @@ fn beginning(line: &str) -> Option<(&str, &str, Option<Reason>)> {
     })
 }
 
+/// The last message in the output after a summary, unless it is the runner's. A script can fail in another way later.
+pub(crate) fn later_words(output: &str) -> Option<String> {
+    let is_of_runner =
+        |line: &&str| TRAILERS.iter().any(|start| line.starts_with(start)) || line.ends_with(" failed:");
+    error_line(
+        &without_colours(output).lines().filter(|line| !is_of_runner(line)).collect::<Vec<_>>().join("\n"),
+    )
+}
+
 fn is_summary(line: &str) -> bool {
     let of_pytest = line.trim_start_matches(['=', ' ']).starts_with(char::is_numeric)
         && line.contains(" in ")
@@ -181,6 +243,19 @@ impl fmt::Display for FailedTest {
     }
 }
 
+const TRAILERS: [&str; 11] = [
+    "# ",
+    "ℹ ",
+    "✖ ",
+    "test ",
+    "running ",
+    "error: test failed",
+    "ok  ",
+    "?  ",
+    "coverage: ",
+    "npm ",
+    "make",
+];
 const LINE_BYTES_MAX: usize = 1000;
 const TESTS_MAX: usize = 1000;
 
@@ -188,7 +263,16 @@ const TESTS_MAX: usize = 1000;
 mod tests {
     #[test]
     fn each_failed_test_has_its_name_and_its_reason() {
-        let cases: [(&str, &[&str]); 8] = [
+        let cases: [(&str, &[&str]); 11] = [
+            (
+                "__ T.a __\nE   KeyError: 7\nE   more\nFAILED t.py::T::a\n1 failed in 1s\n",
+                &["t.py::T::a - KeyError: 7"],
+            ),
+            (
+                "# Subtest: all\n  # Subtest: a\n  not ok 1 - a\n    error: 'lost'\n# fail 1\n",
+                &["all > a - lost"],
+            ),
+            ("▶ x\n  ✖ a (1ms)\n✖ x (1ms)\nℹ fail 1\n✖ a (1ms)\n  lost\n", &["x > a - lost"]),
             (
                 "FAILED t.py::a[1] - assert 1 == 2\nERROR t.py::b - OSError: it is lo...\n== 1 failed, 1 error in 1s ==\n",
                 &["t.py::a[1] - assert 1 == 2", "t.py::b - OSError: it is"],

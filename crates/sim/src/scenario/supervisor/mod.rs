@@ -23,7 +23,8 @@ use crate::failure::Failure;
 use crate::failure::record::Record;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::FaultFamily;
-use crate::kernel::fault_log::incident::{Happened, OUTPUT};
+use crate::kernel::fault_log::incident::Happened;
+use crate::kernel::trace::OUTPUT;
 use crate::scenario::context::SimContext;
 use crate::scenario::supervisor::operations::DiskFailure;
 use crate::world::{WorldState, enter, registry};
@@ -382,7 +383,8 @@ impl Inner {
                 Err(found) => found,
             };
             let tests = index.map(|index| self.rules.processes[index].failed_tests()).unwrap_or_default();
-            let records = violation.to_records(&tests);
+            let records = violation
+                .to_records(&tests, index.and_then(|index| self.rules.processes[index].words_after_suite()));
             // The system is whole without a client or a command, so the run can still find other bugs.
             let is_dispensable = |it: &&mut Process| {
                 matches!(it.policy.role, Role::Client | Role::Command) && !it.policy.is_awaited

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::violation::{Exit, Need, Status};
-use crate::failure::suites::{FailedTest, Suite};
+use crate::failure::suites::{FailedTest, Suite, later_words};
 use crate::failure::words::{error_line, is_mild};
 
 /// The settings of a service or a command that the rules depend on.
@@ -86,6 +86,8 @@ pub(super) struct Process {
     /// The time of the last write to each of them.
     written_at: [Duration; 2],
     suites: [Suite; 2],
+    /// The end of the output after the last summary of a suite.
+    after_suite: Vec<u8>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,6 +157,7 @@ impl Process {
             output: Default::default(),
             written_at: Default::default(),
             suites: Default::default(),
+            after_suite: Vec::new(),
         }
     }
 
@@ -235,13 +238,16 @@ impl Process {
     pub(super) fn handle_output(&mut self, now: Duration, is_error: bool, bytes: &[u8]) {
         self.written_at[usize::from(is_error)] = now;
         if self.policy.role != Role::Server {
+            let summaries = |suites: &[Suite; 2]| suites[0].summaries + suites[1].summaries;
+            let before = summaries(&self.suites);
             self.suites[usize::from(is_error)].read(bytes);
+            if before > 0 && before == summaries(&self.suites) {
+                append(&mut self.after_suite, bytes);
+            } else {
+                self.after_suite.clear();
+            }
         }
-        let tail = &mut self.output[usize::from(is_error)];
-        tail.extend_from_slice(bytes);
-        if tail.len() > 2 * OUTPUT_BYTES_MAX {
-            tail.drain(..tail.len() - OUTPUT_BYTES_MAX);
-        }
+        append(&mut self.output[usize::from(is_error)], bytes);
     }
 
     /// If it is a server that has failed twice in a row and has not recovered: the first time, and the last exit.
@@ -251,6 +257,10 @@ impl Process {
         let is_down = self.state == State::Restarting
             || (self.state == State::Running && now - self.started_at <= self.last_uptime * 2);
         (self.policy.role == Role::Server && !self.is_job() && is_down).then_some((since, &end.exit))
+    }
+
+    pub(super) fn words_after_suite(&self) -> Option<String> {
+        later_words(&String::from_utf8_lossy(&self.after_suite))
     }
 
     pub(super) fn failed_tests(&self) -> Vec<FailedTest> {
@@ -289,6 +299,13 @@ impl Process {
         } else {
             self.has_ended_early.then_some(Need::RunsWithoutFaults)
         }
+    }
+}
+
+fn append(tail: &mut Vec<u8>, bytes: &[u8]) {
+    tail.extend_from_slice(bytes);
+    if tail.len() > 2 * OUTPUT_BYTES_MAX {
+        tail.drain(..tail.len() - OUTPUT_BYTES_MAX);
     }
 }
 

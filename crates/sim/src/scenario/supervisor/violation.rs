@@ -121,8 +121,9 @@ impl Exit {
 }
 
 impl Violation {
-    /// One record for each of the failed `tests` of a program that has exited. Without such tests, its only record.
-    pub(super) fn to_records(&self, tests: &[FailedTest]) -> Vec<Record> {
+    /// One record for each of the failed `tests` of a program that has exited, and one for its words after them.
+    /// Without such tests, its only record.
+    pub(super) fn to_records(&self, tests: &[FailedTest], later_words: Option<String>) -> Vec<Record> {
         let (Self::Exit { name, exit: Exit { status: status @ Status::Code(_), .. } }, [_, ..]) =
             (self, tests)
         else {
@@ -136,7 +137,12 @@ impl Violation {
             }
             .into()
         };
-        tests.iter().map(record).collect()
+        let later = later_words.map(|words| Self::Exit {
+            name: name.clone(),
+            exit: Exit { status: status.clone(), words: Some(words) },
+        });
+        let later = later.map(|exit| Record { former_message: Some(self.to_string()), ..exit.to_record() });
+        tests.iter().map(record).chain(later).collect()
     }
 
     /// A crash loop that a client has noticed, with the cause that it would have after the `timeout`.
