@@ -169,6 +169,17 @@ impl<'a> Finding<'a> {
             steps =
                 self.steps().iter().filter(|step| calls::is_change(step) || calls::is_sync(step)).collect();
         }
+        // A new file is often lost together with the one that it was to replace.
+        let is_missed = |path| {
+            self.baseline.old.contains_key(path)
+                && !self.left.contains_key(path)
+                && self.check.as_ref().is_some_and(|it| it.recording.footprint.contains(path))
+        };
+        steps.extend(
+            self.steps().iter().filter(|step| matches!(step.action, Action::Unlink) && is_missed(&step.path)),
+        );
+        // All are elements of one slice.
+        steps.sort_by_key(|step| std::ptr::from_ref(*step));
         // A node finds the end of a short write by one more attempt, which is no call of the program.
         steps.dedup_by(|next, short| {
             calls::has_failed(short) && calls::has_failed(next) && next.file == short.file
