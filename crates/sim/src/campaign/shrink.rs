@@ -169,6 +169,7 @@ pub(crate) fn shrink(
         limits,
         best: None,
         passed: BTreeSet::new(),
+        has_gap: false,
         strategy: Strategy::Plain,
         is_compose: false,
     };
@@ -182,11 +183,12 @@ pub(crate) fn shrink(
     } else {
         search.drop_decisions();
     }
-    let is_cut_short = if search.is_compose {
-        needed != Some(search.best().fault_count) && search.is_over()
-    } else {
-        search.is_over()
-    };
+    let is_cut_short = search.has_gap
+        || if search.is_compose {
+            needed != Some(search.best().fault_count) && search.is_over()
+        } else {
+            search.is_over()
+        };
     let Search { seed, runs, best, is_compose, .. } = search;
     let RunReport { tape, hash, failures, rank, fault_count, .. } = best?;
     assert!(fault_count <= faults_before, "shrinking must not make a story longer");
@@ -219,6 +221,8 @@ struct Search<'a> {
     best: Option<RunReport>,
     /// Hashes of the seeds and tapes that were tried in vain.
     passed: BTreeSet<u64>,
+    /// Whether a run was abandoned, so that a removal is untested.
+    has_gap: bool,
     /// Those of the smallest run.
     strategy: Strategy,
     is_compose: bool,
@@ -247,6 +251,7 @@ impl Search<'_> {
         let seed = request.seed;
         let outcome = self.run(&Request { keeps_tape: true, ..request });
         let fails = self.fails(&outcome) && outcome.report.fault_count <= faults_max;
+        self.has_gap |= outcome.abandoned().is_some();
         if fails {
             self.seed = seed;
             self.strategy = outcome.strategy;

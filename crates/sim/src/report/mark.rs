@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::kernel::NodeId;
-use crate::kernel::fault_log::incident::OUTPUT;
 use crate::kernel::fault_log::{FaultEvent, FaultFamily};
 use crate::kernel::time::SimTime;
-use crate::kernel::trace::{DiskOperation, TaskId, TraceEvent, Traced};
+use crate::kernel::trace::{DiskOperation, OUTPUT, TaskId, TraceEvent, Traced};
 use crate::report::Timeline;
 
 /// An event as it is shown.

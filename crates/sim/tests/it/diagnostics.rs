@@ -95,13 +95,21 @@ fn a_saved_line_names_the_files_that_have_changed() {
     };
     let (line, _) =
         report(1, &[("shop", 1), ("libssl.so.3", 2), ("shop", 1)], false).replays().next().unwrap();
-    assert_eq!(line.split_once('~').unwrap().1.len(), 12, "{line}");
+    assert_eq!(line.split_once('~').unwrap().1.len(), 18, "{line}");
     assert!(std::fs::read_to_string(&path).unwrap().contains(&line));
     let same = report(0, &[("shop", 1), ("libnew.so", 3)], true);
     assert!(same.runs() == 1 && !same.text().contains("has changed"), "{}", same.text());
     let changed = report(0, &[("shop", 1), ("libssl.so.3", 4)], true);
     assert!(changed.is_ok() && changed.text().contains("libssl.so.3 has changed"), "{}", changed.text());
     assert_eq!(changed.text().matches("has changed").count(), 1);
+    assert!(!same.text().contains("correction") && !same.text().contains("another path"), "{}", same.text());
+    std::fs::write(&path, line.replace("cpu_v3", "").replace('~', "node.7.0=1~")).unwrap();
+    let old = report(0, &[("shop", 1)], true);
+    assert!(
+        old.text().contains("correction of the simulated CPU") && old.text().contains("another path"),
+        "{}",
+        old.text()
+    );
 }
 
 #[test]

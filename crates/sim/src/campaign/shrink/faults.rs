@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use super::{DEFAULTED, MINOR, Search, is_stall};
 use crate::random::choice::{ChoiceFamily, ChoiceKey, SECTION_DECISIONS};
 use crate::random::setup_sites::{FREEDOMS, LATENCY, PAIR_LATENCIES, SCHEDULE, STRENGTHS};
+use crate::scenario::faults::driver::Site;
 use crate::scenario::faults::operator::is_operator_site;
 use crate::scenario::faults::strategy::Strategy;
 
@@ -78,13 +79,22 @@ impl Search<'_> {
             self.strategy,
             Strategy::Chain | Strategy::AimedChain | Strategy::RestartChain | Strategy::StallCrashes
         );
-        let can_inject = |key: &ChoiceKey| match key.family {
-            ChoiceFamily::Node => !has_steps,
-            family => matches!(family, ChoiceFamily::Event | ChoiceFamily::Network),
+        let can_inject = |key: &ChoiceKey| match fault_of(key) {
+            Some(Fault::Section(_)) => !has_steps && key.place % 64 == Site::Attrition as u32,
+            Some(Fault::Site(_)) => true,
+            _ => matches!(key.family, ChoiceFamily::Event | ChoiceFamily::Network),
+        };
+        // The first decision at each other site of a burst says whether it happens, and the later ones give its extent.
+        let is_extent = |key: &ChoiceKey| {
+            !has_steps && key.family == ChoiceFamily::Node && !key.number.is_multiple_of(SECTION_DECISIONS)
         };
         if self.best().fault_count > self.faults().len() {
             self.drop_groups(|key| {
-                can_inject(key).then_some((key.number / SECTION_DECISIONS, key.family, key.place))
+                (can_inject(key) || is_extent(key)).then_some((
+                    key.number / SECTION_DECISIONS,
+                    key.family,
+                    key.place,
+                ))
             });
         }
         if self.best().fault_count > self.faults().len().max(1) && !has_steps {

@@ -22,7 +22,7 @@ pub(super) struct Driver {
 
 /// The subjects of the driver's decisions.
 #[derive(Clone, Copy)]
-pub(super) enum Site {
+pub(crate) enum Site {
     Schedule,
     Burst,
     Outage,

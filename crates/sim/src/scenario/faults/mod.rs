@@ -6,7 +6,7 @@ pub(crate) mod attrition;
 pub(crate) mod chaos;
 mod choose;
 mod decider;
-mod driver;
+pub(crate) mod driver;
 mod events;
 pub(crate) mod operator;
 mod outage;
