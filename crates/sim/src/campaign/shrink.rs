@@ -16,6 +16,7 @@ use crate::failure::cause::DIVERGENCE;
 use crate::failure::rank::Rank;
 use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape};
 use crate::random::settings::is_setting;
+use crate::random::setup_sites::LATENCY;
 use crate::random::stream::{Stream, combine};
 use crate::run::RunReport;
 use crate::run::request::{Outcome, Request, Scenario};
@@ -139,7 +140,7 @@ impl Attempt {
         let mut setup = best.clone();
         setup.retain(|key, _| {
             dropped = dropped.rotate_right(1);
-            key.is_setup() && dropped & 1 == 0
+            key.is_setup() && dropped & 1 == 0 && !(self.has_default_timing && key.place == LATENCY)
         });
         Request {
             setup: self.keeps_setup.then_some(setup),
@@ -290,6 +291,23 @@ impl Search<'_> {
         while (self.drop_pieces() | self.drop_shifting() | self.lower_values() | self.drop_pairs())
             && !self.is_over()
         {}
+    }
+
+    /// Delays hold each other in place, so removing them one by one takes hundreds of runs, and gains little. Another
+    /// seed often fails without any. This keeps the one with the fewest faults, and returns whether there is one.
+    fn try_seeds_without_delays(&mut self) -> bool {
+        let mut seeds = Stream::from_seed(self.seed).fork("without delays");
+        for attempt in Attempt::all().filter(|it| it.has_default_timing).take(SEEDS_WITHOUT_DELAYS) {
+            let request = attempt.request(self.tape(), &mut seeds);
+            if self.try_run(request, self.best().fault_count) && self.best().fault_count <= 1 {
+                break;
+            }
+        }
+        !self.needs_delays()
+    }
+
+    fn needs_delays(&self) -> bool {
+        self.tape().keys().any(|key| key.family == ChoiceFamily::Latency)
     }
 
     /// Tries the default of each setting. That changes the whole run, so it is more likely to succeed with few faults.
@@ -481,6 +499,7 @@ pub(super) const DEFAULTED: &[ChoiceFamily] = &[ChoiceFamily::Latency, ChoiceFam
 /// A failure with this many decisions is small enough to understand.
 const FEW: usize = 8;
 const OTHER_SEEDS_MAX: usize = 400;
+const SEEDS_WITHOUT_DELAYS: usize = 48;
 /// How often the run to shrink is repeated at first to detect a difference. If none is found, nothing is shrunk. If two
 /// equally likely orders differ, 20 repetitions miss it once in a million cases.
 const FIRST_ATTEMPTS: u32 = 20;

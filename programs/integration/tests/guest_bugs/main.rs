@@ -23,7 +23,7 @@ use samestep_test_support::{Capability, Missing, require, size};
 fn is_found(symptom: &str, define: fn(&mut Test)) {
     require!(supported());
     let report =
-        check().stop_at_first_failure().shrink_runs_max(400).shrink_time_max(Duration::MAX).report(define);
+        check().stop_at_first_failure().shrink_runs_max(200).shrink_time_max(Duration::MAX).report(define);
     let (line, choices) = report.replays().next().expect("64 seeds find the bug");
     let choices = choices.unwrap_or_else(|| panic!("not repeated: {}", report.text()));
     assert!(choices <= 10, "{choices} choices: {}", report.text());

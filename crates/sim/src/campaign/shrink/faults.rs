@@ -42,6 +42,11 @@ impl Search<'_> {
                 .then_some(key.family)
         });
         self.drop_settings();
+        // The run of another seed has no stalls.
+        let tries_seeds = !self.is_compose && self.needs_delays() && !self.tape().keys().any(is_stall);
+        if tries_seeds && self.try_seeds_without_delays() {
+            return self.drop_faults();
+        }
         self.split_faults();
         while self
             .faults()
@@ -53,7 +58,7 @@ impl Search<'_> {
 
     /// Isolates the minor faults and the answers of Linux that a failure needs. That is hopeless if it needs its delays.
     pub(super) fn drop_minor_faults(&mut self) {
-        if !self.tape().keys().any(|key| key.family == ChoiceFamily::Latency) {
+        if !self.needs_delays() {
             self.drop_groups(|key| {
                 (is_noise(key) || key.family == ChoiceFamily::Disk).then_some((key.family, key.place))
             });
