@@ -10,7 +10,7 @@ use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::fault_log::effects::Effect;
 use crate::net::message_rules::PendingMessage;
 use crate::net::tcp::backoff::DATA_TIMEOUT;
-use crate::net::tcp::connection::{EndId, SegmentKind, TcpSegment, TcpState};
+use crate::net::tcp::connection::{EndId, SegmentKind, TcpSegment, TcpState, Writing};
 use crate::net::tcp::sender::Sender;
 use crate::net::trace_events;
 
@@ -161,10 +161,11 @@ impl Network {
                 // No program reads at this end, so its operating system answers with a reset.
                 let connection = self.connections.get_mut(id.connection).expect("the connection must exist");
                 connection.flow_mut(id.side).forget_segment(segment.bytes as usize);
-                self.send_reset(kernel, receiver);
+                self.answer_with_reset(kernel, id);
             }
             SegmentKind::Fin => match tcp_state {
-                TcpState::Vanished { .. } => self.send_reset(kernel, receiver),
+                TcpState::Vanished { .. } => self.answer_with_reset(kernel, id),
+                TcpState::Failed(_) if self.misses_reset(id) => self.answer_with_reset(kernel, id),
                 _ => self.fin_arrived(kernel, id),
             },
             SegmentKind::Reset => {
@@ -173,6 +174,28 @@ impl Network {
                 self.release_if_unseen(kernel, id.connection);
             }
         }
+    }
+
+    /// Handles a segment of `id` at an end that is gone. Unless the reset arrives, the connection is half open, and the
+    /// writer retransmits in vain.
+    fn answer_with_reset<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, id: EndId) {
+        if self.misses_reset(id) {
+            let connection = self.connections.get_mut(id.connection).expect("the connection must exist");
+            connection.flow_mut(id.side).is_severed = true;
+            self.start_retransmission_timeout(kernel, id);
+            self.reset_if_severed(kernel, id);
+        }
+        self.send_reset(kernel, id.other());
+    }
+
+    /// Whether the one reset of its peer may never reach `id`, which would then wait for ever.
+    fn misses_reset(&self, id: EndId) -> bool {
+        let connection = self.connections.get(id.connection).expect("the connection must exist");
+        let (end, back) = (connection.end(id.side), connection.flow(id.side.other()));
+        let is_lost = back.is_severed
+            || self.links[end.link_in].is_closed()
+            || back.writing == Writing::Reset && back.segments.is_empty();
+        is_lost && end.is_owned && end.tcp_state == TcpState::Open && !connection.fails_in_silence(id.side)
     }
 
     fn fin_arrived<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, id: EndId) {

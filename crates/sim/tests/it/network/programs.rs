@@ -88,6 +88,29 @@ fn the_user_timeout_replaces_the_retransmission_timeout() {
 }
 
 #[test]
+fn a_write_to_a_closed_end_fails_although_its_reset_is_lost() {
+    let chaos = ChaosConfiguration {
+        random_close_probability: 1.0,
+        random_close_cooldown: secs(10_000),
+        ..ChaosConfiguration::disabled()
+    };
+    let network = NetworkConfiguration { chaos, ..NetworkConfiguration::default() };
+    let mut uninformed_count = 0;
+    for seed in 0..16 {
+        let (world, nodes) = world_of(WorldConfig::new(seed).network(network.clone()), 2);
+        let (near, far, _listener) = pair(&world, &nodes);
+        near.set_keep_alive(None);
+        let _closes = on(&world, nodes[1], far.write_all("lost"));
+        if failure(&world, nodes[0], &near).is_none() {
+            uninformed_count += 1;
+            on(&world, nodes[0], near.write_all("anybody there?")).0.unwrap();
+            assert_eq!(failure(&world, nodes[0], &near).map(|it| it.0), Some(TimedOut), "seed {seed}");
+        }
+    }
+    assert!(uninformed_count > 0);
+}
+
+#[test]
 fn the_loopback_of_a_program_has_no_faults_and_a_long_backlog() {
     let chaos = ChaosConfiguration {
         bit_flip_probability: 0.5,
