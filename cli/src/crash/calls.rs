@@ -17,11 +17,12 @@ pub(super) enum Mistake {
     UnsyncedDirectory,
     UnsyncedData,
     TornAppend,
+    PartialWrites,
 }
 
 impl Mistake {
     /// In the order of their numbers.
-    pub(super) const ALL: [Self; 7] = [
+    pub(super) const ALL: [Self; 8] = [
         Self::RewriteInPlace,
         Self::RenameWithoutSync,
         Self::RemovalFirst,
@@ -29,6 +30,7 @@ impl Mistake {
         Self::UnsyncedDirectory,
         Self::UnsyncedData,
         Self::TornAppend,
+        Self::PartialWrites,
     ];
 
     /// The mistake by which the file at `path` is in a bad state after `steps`.
@@ -95,6 +97,9 @@ impl Mistake {
             }
             Self::TornAppend => {
                 "an append can be cut short or leave zeros. Call fsync before anything depends on it, and let readers drop a broken end"
+            }
+            Self::PartialWrites => {
+                "only some writes since the last sync survive. Sync between writes that depend on each other, and let recovery ignore incomplete ones"
             }
             Self::UnsyncedData => {
                 "the data is not synced. Call fsync on the file before anything depends on it"

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use samestep_sim::crash::{Action, FileState, Plan, Reach, Step};
+use samestep_sim::crash::{Action, FileState, Plan, Reach, Step, Walk};
 
 use super::baseline::{Baseline, Files};
 use super::calls::{self, Mistake};
@@ -24,6 +25,8 @@ pub(super) struct Finding<'a> {
     /// The files after the crash, and as the command saw them.
     left: Files,
     seen: Files,
+    /// The disk at a kill or a power cut.
+    walk: Option<Walk<'a>>,
     pub(super) check: Option<Run>,
     /// The files that are wrong, or that may have failed the check. The most likely one is first.
     pub(super) suspects: Vec<PathBuf>,
@@ -34,10 +37,10 @@ impl<'a> Finding<'a> {
     /// `first` names the file to explain.
     pub(super) fn new(baseline: &'a Baseline, crash: Crash, first: Option<&str>) -> Result<Self, NoVerdict> {
         let (top, run) = (baseline.subject().top(), &baseline.end.run);
-        let (aftermath, step, plan, seen) = match crash {
+        let (aftermath, step, plan, walk) = match crash {
             Crash::FullDisk(fill) => {
                 let aftermath = baseline.run_on_full_disk(&baseline.node, Space::Until(fill))?;
-                (aftermath.clone(), aftermath.run.last_step(), Plan::KEEPS_ALL, aftermath.disk.files(top))
+                (aftermath.clone(), aftermath.run.last_step(), Plan::KEEPS_ALL, None)
             }
             Crash::Kill { step } | Crash::PowerCut { step, .. } => {
                 let step = (step..run.last_step())
@@ -55,14 +58,15 @@ impl<'a> Finding<'a> {
                     run: Arc::clone(run),
                     moment: run.moment(step),
                 };
-                (aftermath, step, plan, walk.snapshot(Plan::KEEPS_ALL).files(top))
+                (aftermath, step, plan, Some(walk))
             }
         };
         let check =
             baseline.subject().check.as_ref().map(|_| baseline.node.run_check(&aftermath)).transpose()?;
         let left = aftermath.disk.files(top);
+        let seen = walk.as_ref().map_or_else(|| left.clone(), |it| it.snapshot(Plan::KEEPS_ALL).files(top));
         let mut finding =
-            Self { baseline, crash, aftermath, step, plan, left, seen, check, suspects: Vec::new() };
+            Self { baseline, crash, aftermath, step, plan, left, seen, walk, check, suspects: Vec::new() };
         finding.suspects = match &finding.check {
             Some(check) => finding.suspects_of(check),
             None => baseline.wrong_files(&finding.aftermath).into_keys().collect(),
@@ -213,15 +217,47 @@ impl<'a> Finding<'a> {
             Some(Mistake::UnsyncedDirectory)
         } else if is_old {
             is_lost.then_some(Mistake::UnsyncedData)
+        } else if self.check.is_some() && !history.iter().any(|step| step.action == Action::Truncate) {
+            // The files of a store are not replaced as a whole, and its journal comes and goes.
+            let is_torn = self.lost_and_kept(path).iter().all(|ranges| !ranges.is_empty());
+            match mistake {
+                Some(Mistake::RewriteInPlace) => Some(Mistake::PartialWrites),
+                Some(Mistake::UnsyncedData) if is_torn => Some(Mistake::PartialWrites),
+                Some(Mistake::RemovalFirst) if !self.baseline.old.contains_key(path) => {
+                    is_lost.then_some(Mistake::PartialWrites)
+                }
+                other => other,
+            }
         } else {
             mistake
         }
+    }
+
+    fn lost_and_kept(&self, path: &Path) -> [Vec<Range<u64>>; 2] {
+        self.walk.as_ref().map(|walk| walk.lost_and_kept(self.plan, path)).unwrap_or_default()
+    }
+
+    /// The fate of the unsynced writes to each suspect, if any is lost.
+    fn unsynced_writes(&self) -> Vec<String> {
+        let mut lines = [Vec::new(), Vec::new()];
+        for path in &self.suspects {
+            let name = self.baseline.subject().show(path);
+            for ((lines, word), ranges) in
+                lines.iter_mut().zip(["lost", "kept"]).zip(self.lost_and_kept(path))
+            {
+                lines.extend(
+                    ranges.iter().map(|it| format!("{word}: {name}, from offset {} to {}", it.start, it.end)),
+                );
+            }
+        }
+        if lines[0].is_empty() { Vec::new() } else { lines.concat() }
     }
 
     /// The indented lines below the headline. Each list has at most `lines_max` lines.
     pub(super) fn details(&self, lines_max: usize) -> String {
         let mut text = list("calls", self.calls(), lines_max);
         let _ = writeln!(text, "  fault: {}", self.event());
+        text += &list("unsynced writes", self.unsynced_writes(), lines_max);
         text += &list(
             "other files in this state",
             self.suspects.iter().skip(1).map(|path| self.describe_file(path)).collect(),
@@ -258,6 +294,9 @@ impl<'a> Finding<'a> {
             (FileState::File { len, hash: 0 }, _) => format!("has {} of zeros", bytes(len)),
             (FileState::File { len, .. }, Some(&FileState::File { len: whole, .. })) if len < whole => {
                 format!("is short: it has {len} of {}", bytes(whole))
+            }
+            (_, None) if self.seen.get(path).is_some_and(|seen| *seen != state) => {
+                "lacks unsynced writes".to_owned()
             }
             (_, None) if self.check.is_some() => "is left behind".to_owned(),
             _ => "has neither its old nor its new contents".to_owned(),

@@ -79,6 +79,22 @@ fn each_way_to_save_a_file_has_its_verdicts() {
 }
 
 #[test]
+fn the_story_of_a_store_names_the_lost_and_the_kept_write() {
+    let project = require!(directory());
+    project.write("data", &"o".repeat(3 * 4096));
+    project.script(
+        "commit",
+        "printf B | dd of=data conv=notrunc seek=16; printf H | dd of=data conv=notrunc,fsync",
+    );
+    let arguments = "crash --check 'grep -q B data || ! grep -q H data' ./commit";
+    let text = project.expect(arguments, 1, "Sync between writes");
+    assert!(
+        text.contains("lost: data, from offset 8192 to") && text.contains("kept: data, from offset 0 to"),
+        "{text}"
+    );
+}
+
+#[test]
 fn partial_syncs_and_writes_have_the_recorded_results_of_ext4() {
     let project = require!(directory());
     let program = c::compile(&project.path(""), "calls", include_str!("../ext4/calls.c"), &[]);

@@ -1,6 +1,7 @@
 //! The enumerated outcomes of a power cut for the dirty data of one file. The random models can draw each of them.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -99,6 +100,24 @@ impl Contents {
             }
         }
         (len, sectors)
+    }
+
+    /// The ranges of unsynced bytes that are lost, and those that survive.
+    pub(in crate::disk) fn lost_and_kept(&self, fate: Fate, is_ext4: bool) -> [Vec<Range<u64>>; 2] {
+        let (len, kept) = self.surviving(fate, is_ext4);
+        let size = self.sector_bytes as u64;
+        let mut ranges: [Vec<Range<u64>>; 2] = Default::default();
+        for cached in self.dirty_data(0).sectors {
+            let range = cached.sector * size..self.len.min((cached.sector + 1) * size);
+            let index = kept.binary_search_by_key(&cached.sector, |it| it.sector);
+            let is_kept = range.end <= len && index.is_ok_and(|index| kept[index].bytes == cached.bytes);
+            let ranges = &mut ranges[usize::from(is_kept)];
+            match ranges.last_mut() {
+                Some(last) if last.end == range.start => last.end = range.end,
+                _ => ranges.push(range),
+            }
+        }
+        ranges
     }
 
     /// The length after a power cut, and a hash of the bytes. The hash is 0 if all of them are zeros.

@@ -1,5 +1,8 @@
 //! Repeats recorded calls on a disk without a program, and shows the states that a crash after each can leave.
 
+use std::ops::Range;
+use std::path::Path;
+
 use super::snapshot::Snapshot;
 use super::{Event, Recording, SECTOR_BYTES};
 use crate::disk::crash::plan::{Plan, Reach};
@@ -76,6 +79,14 @@ impl<'a> Walk<'a> {
     /// The scope after one of them.
     pub fn state(&mut self, plan: Plan) -> State {
         self.states.after(&self.disk, plan)
+    }
+
+    /// The ranges of a file in which one of them loses unsynced writes, and those in which it keeps them.
+    pub fn lost_and_kept(&self, plan: Plan, path: &Path) -> [Vec<Range<u64>>; 2] {
+        let tree = &self.disk.tree;
+        let file = tree.peek(path).filter(|inode| tree.has_file(*inode));
+        file.map(|inode| tree.file(inode).contents.lost_and_kept(plan.fate_of(inode), true))
+            .unwrap_or_default()
     }
 
     /// The whole disk after one of them.
