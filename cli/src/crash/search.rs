@@ -31,6 +31,7 @@ pub(super) struct Search<'a> {
     fills: Vec<(usize, Fill)>,
     /// The steps of the points at which something was not tried.
     left: BTreeSet<usize>,
+    point_count: usize,
     last_progress: Instant,
     results: Results,
 }
@@ -66,10 +67,10 @@ pub(super) struct Cause {
     pub(super) state_count: usize,
 }
 
-/// One state, with the crashes that leave it.
+/// One state, with the crash that leaves it.
 struct Case {
     step: usize,
-    crashes: Vec<Crash>,
+    crash: Crash,
     aftermath: Aftermath,
     known: Option<Verdict>,
 }
@@ -94,6 +95,7 @@ impl<'a> Search<'a> {
             cases: Vec::new(),
             fills: Vec::new(),
             left: BTreeSet::new(),
+            point_count: 0,
             last_progress: Instant::now(),
             results: Results::default(),
         }
@@ -104,15 +106,22 @@ impl<'a> Search<'a> {
             return Results { doubt: Some(doubt.to_owned()), ..self.results };
         }
         let points = points::find(self.baseline, self.faults);
-        for round in points::rounds(&points) {
-            self.try_round(&round, false, points.len());
+        self.point_count = points.len();
+        let rounds = points::rounds(&points);
+        // A kill has one state, and a power cut dozens. So kills run ahead, and a short search still has many.
+        let mut ahead = rounds.iter();
+        for (index, round) in rounds.iter().enumerate() {
+            for round in ahead.by_ref().take(if index == 0 { KILL_ROUNDS_AHEAD } else { 1 }) {
+                self.try_kills(round);
+            }
+            self.try_round(round, false);
         }
         // These can have many states, which must not take the time of the other points.
         let is_far = |it: &&Point| {
             it.faults.contains(&Fault::PowerCut)
                 && self.baseline.end.run.recording.reach(it.step, true).is_some()
         };
-        self.try_round(&points.iter().filter(is_far).collect::<Vec<_>>(), true, points.len());
+        self.try_round(&points.iter().filter(is_far).collect::<Vec<_>>(), true);
         for &fault in self.faults {
             self.tally(fault).points = points
                 .iter()
@@ -138,29 +147,20 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn try_round(&mut self, round: &[&Point], is_far: bool, total: usize) {
+    fn try_round(&mut self, round: &[&Point], is_far: bool) {
         let mut walk = self.baseline.walk();
         for point in round {
             if self.is_over() {
                 self.left.insert(point.step);
                 continue;
             }
-            if point.faults != [Fault::FullDisk] {
+            if point.faults.contains(&Fault::PowerCut) {
                 walk.advance(point.step);
-                self.try_crashes(&mut walk, point.step, is_far);
+                self.try_power_cuts(&mut walk, point.step, is_far);
             }
             if !is_far {
                 self.fills.extend(point.fills.iter().map(|fill| (point.step, *fill)));
                 self.results.points_tried += 1;
-            }
-
-            if self.last_progress.elapsed() >= PROGRESS_INTERVAL {
-                self.last_progress = Instant::now();
-                note(&format!(
-                    "  {} of {total} points; causes so far: {}",
-                    self.results.points_tried,
-                    self.results.causes.len()
-                ));
             }
         }
         self.run_cases();
@@ -171,38 +171,47 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn try_crashes(&mut self, walk: &mut Walk<'_>, step: usize, is_far: bool) {
-        let run = &self.baseline.end.run;
-        let moment = self.baseline.subject().check.as_ref().map(|_| run.moment(step));
-        let reach = run.recording.reach(step, is_far).filter(|_| self.faults.contains(&Fault::PowerCut));
+    fn try_kills(&mut self, round: &[&Point]) {
+        let mut walk = self.baseline.walk();
+        for &&Point { step, .. } in round.iter().filter(|it| it.faults.contains(&Fault::Kill)) {
+            if self.is_over() {
+                break;
+            }
+            walk.advance(step);
+            self.try_crash(&mut walk, step, Crash::Kill { step }, Plan::KEEPS_ALL);
+        }
+        self.run_cases();
+    }
+
+    fn try_power_cuts(&mut self, walk: &mut Walk<'_>, step: usize, is_far: bool) {
+        let reach = self.baseline.end.run.recording.reach(step, is_far);
         let plans = reach.map_or_else(|| vec![Plan::KEEPS_ALL], |reach| walk.plans(reach));
         for (index, plan) in plans.into_iter().enumerate() {
             if self.is_over() {
                 self.left.insert(step);
                 return;
             }
-            let state = walk.state(plan);
-            let mut crashes = vec![Crash::PowerCut { step, is_far, plan: index }];
-            crashes.extend((plan == Plan::KEEPS_ALL).then_some(Crash::Kill { step }));
-            crashes.retain(|it| {
-                self.faults.contains(&it.fault()) && self.seen.insert((it.fault(), state.digest, moment))
-            });
-            if let Some(moment) = moment.filter(|_| !crashes.is_empty()) {
-                let aftermath =
-                    Aftermath { disk: Arc::new(walk.snapshot(plan)), run: Arc::clone(run), moment };
-                self.cases.push(Case { step, crashes, known: self.judge.recall(&aftermath), aftermath });
-                let unknown_count = self.cases.iter().filter(|case| case.known.is_none()).count();
-                if unknown_count == 0
-                    || unknown_count >= self.jobs
-                    || self.cases.len() / CASES_PER_JOB_MAX >= self.jobs
-                {
-                    self.run_cases();
-                }
-            } else {
-                for crash in crashes {
-                    self.compare(crash, step, &state, plan != Plan::KEEPS_ALL);
-                }
-            }
+            self.try_crash(walk, step, Crash::PowerCut { step, is_far, plan: index }, plan);
+        }
+    }
+
+    fn try_crash(&mut self, walk: &mut Walk<'_>, step: usize, crash: Crash, plan: Plan) {
+        self.show_progress();
+        let run = &self.baseline.end.run;
+        let moment = self.baseline.subject().check.as_ref().map(|_| run.moment(step));
+        let state = walk.state(plan);
+        if !self.seen.insert((crash.fault(), state.digest, moment)) {
+            return;
+        }
+        let Some(moment) = moment else { return self.compare(crash, step, &state, plan != Plan::KEEPS_ALL) };
+        let aftermath = Aftermath { disk: Arc::new(walk.snapshot(plan)), run: Arc::clone(run), moment };
+        self.cases.push(Case { step, crash, known: self.judge.recall(&aftermath), aftermath });
+        let unknown_count = self.cases.iter().filter(|case| case.known.is_none()).count();
+        if unknown_count == 0
+            || unknown_count >= self.jobs
+            || self.cases.len() / CASES_PER_JOB_MAX >= self.jobs
+        {
+            self.run_cases();
         }
     }
 
@@ -234,16 +243,12 @@ impl<'a> Search<'a> {
         let unknown: Vec<&Case> = cases.iter().filter(|case| case.known.is_none()).collect();
         let mut checks =
             map_in_order(&unknown, self.jobs, |case| self.node.run_check(&case.aftermath)).into_iter();
-        for Case { step, crashes, aftermath, known } in cases {
+        for Case { step, crash, aftermath, known } in cases {
             let learn = || {
                 Ok(self.judge.learn(&aftermath, &checks.next().expect("each unknown case must have a run")?))
             };
             match known.map_or_else(learn, Ok) {
-                Ok(verdict) => {
-                    for crash in crashes {
-                        self.take_verdict(crash, verdict.clone());
-                    }
-                }
+                Ok(verdict) => self.take_verdict(crash, verdict),
                 Err(reason) => self.give_up(step, &reason),
             }
         }
@@ -297,6 +302,18 @@ impl<'a> Search<'a> {
         }
     }
 
+    fn show_progress(&mut self) {
+        if self.last_progress.elapsed() >= PROGRESS_INTERVAL {
+            self.last_progress = Instant::now();
+            note(&format!(
+                "  {} of {} points; causes so far: {}",
+                self.results.points_tried,
+                self.point_count,
+                self.results.causes.len()
+            ));
+        }
+    }
+
     fn give_up(&mut self, step: usize, reason: &NoVerdict) {
         self.left.insert(step);
         self.results.doubt.get_or_insert_with(|| reason.to_string());
@@ -311,6 +328,8 @@ impl<'a> Search<'a> {
     }
 }
 
+/// Each round has twice the points of the one before.
+const KILL_ROUNDS_AHEAD: usize = 6;
 /// Each has a copy of the disk's metadata.
 const CASES_PER_JOB_MAX: usize = 8;
 /// The time after the end of a search for the runs that have begun.
