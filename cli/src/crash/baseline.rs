@@ -47,7 +47,9 @@ impl Baseline {
         require_success(&run, "the command", "without any fault")?;
         let end = run.into_aftermath();
         if node.subject.check.is_some() {
-            require_success(&node.run_check(&end)?, "the check", "after the run without any fault")?;
+            let mut check = node.run_check(&end)?;
+            check.warnings.retain(|it| !end.run.warnings.contains(it));
+            require_success(&check, "the check", "after the run without any fault")?;
         }
         let [old, new] = [&end.run.recording.before, &end.disk].map(|disk| disk.files(node.subject.top()));
         let both = old.iter().filter_map(|(path, old)| Some((path.clone(), [*old, *new.get(path)?])));

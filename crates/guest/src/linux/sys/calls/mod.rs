@@ -140,7 +140,7 @@ fn unsupported(call: String, errno: Errno) -> Errno {
 /// Like [`unsupported`], for a call that programs probe. Its use is only a warning, also in a function.
 fn refused(call: &str, errno: Errno) -> Errno {
     let message = format!(
-        "the node refuses {call} with \"{}\". Most programs do without it, and then take another path than on Linux",
+        "the simulator refuses {call} with \"{}\". Most programs do without it, and then take another path than on Linux",
         Error::from_raw_os_error(errno)
     );
     if is_first_use(call) {
