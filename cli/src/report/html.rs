@@ -37,7 +37,7 @@ impl Report {
         let notes: Vec<String> =
             self.remarks().iter().map(|line| format!("<p>{}</p>", escaped(line))).collect();
         let sections = [
-            ("Causes", self.causes.iter().map(article).collect()),
+            ("Causes", self.causes.iter().map(|cause| article(cause, self.unit())).collect()),
             ("Abandoned runs", abandoned.collect()),
             ("Would a longer search pay?", self.plots()),
             ("Properties", table(&[head].into_iter().chain(checks).chain(properties).collect::<Vec<_>>())),
@@ -54,7 +54,7 @@ impl Report {
     }
 }
 
-fn article(cause: &Cause) -> String {
+fn article(cause: &Cause, unit: &str) -> String {
     let links = cause.directory_from_report.as_deref().map(|directory| {
         let encode = |byte: u8| {
             if byte.is_ascii_alphanumeric() || b"/.-_".contains(&byte) {
@@ -70,7 +70,7 @@ fn article(cause: &Cause) -> String {
     });
     let [title, command, story] =
         [&headline(&cause.message), &cause.command, &cause.story].map(|it| escaped(it));
-    let (runs, links) = (counted(cause.runs, "run"), links.unwrap_or_default());
+    let (runs, links) = (counted(cause.runs, unit), links.unwrap_or_default());
     format!(
         "<article><h3>{title}</h3><p>{runs} · <code>{command}</code>{links}</p><pre>{story}</pre></article>\n"
     )

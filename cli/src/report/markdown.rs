@@ -14,7 +14,7 @@ impl Report {
             let _ = writeln!(
                 text,
                 "\n**{}:** {}\n\n    {}",
-                counted(runs, "run"),
+                counted(runs, self.unit()),
                 escaped(&headline),
                 printable(&command).replace('\n', " ")
             );

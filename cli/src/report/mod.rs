@@ -234,6 +234,11 @@ impl Report {
             .or(signalled.map(|(name, signal)| format!("{name} died by signal {signal} without any fault")))
     }
 
+    /// The noun for the things that `runs` counts.
+    const fn unit(&self) -> &'static str {
+        if self.crash.is_some() { "state" } else { "run" }
+    }
+
     /// The verdict in capitals, and the rest of its line.
     fn conclusion(&self) -> (&'static str, String) {
         let runs =
