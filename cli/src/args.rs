@@ -90,7 +90,7 @@ pub(crate) struct TestArgs {
     /// Run one of several searches with different seeds, such as 2/4; `samestep merge` sums their reports
     #[arg(long, value_name = "K/N", value_parser = shard)]
     pub(crate) shard: Option<(usize, usize)>,
-    /// Number of runs at a time [default: the number of cores]
+    /// Number of parallel runs [default: the number of cores]
     #[arg(short, long, value_name = "COUNT")]
     pub(crate) jobs: Option<NonZeroUsize>,
     /// Runs for shrinking each cause, or a real time for all, such as 2m; 0 turns it off

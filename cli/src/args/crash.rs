@@ -25,7 +25,7 @@ pub(crate) struct CrashArgs {
     /// Stop after this real time, such as 90s or 10m [default: try all points]
     #[arg(long, value_parser = positive_duration)]
     pub(crate) time: Option<Duration>,
-    /// Number of runs at a time [default: the number of cores]
+    /// Number of parallel runs [default: the number of cores]
     #[arg(short, long, value_name = "COUNT")]
     pub(crate) jobs: Option<NonZeroUsize>,
     /// Also write the result to a .json, .html or .md file, or as JUnit to an .xml file; can be repeated

@@ -31,7 +31,7 @@ pub(super) fn read(context: &Context, settings: &Node) -> Result<Option<(String,
 
 fn read_parts(context: &Context, node: &Node) -> Result<(String, Checkers)> {
     let entries = node.map().ok().filter(|entries| !entries.is_empty());
-    let entries = entries.ok_or_else(|| node.expected("a mapping with a part, such as `{jobs: queue}`"))?;
+    let entries = entries.ok_or_else(|| node.expected("a mapping with a part, such as `{orders: queue}`"))?;
     let mut descriptions = Vec::new();
     let mut parts = BTreeMap::new();
     for (part, node) in entries {
