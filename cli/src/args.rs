@@ -211,27 +211,29 @@ A first file. A service without `image` runs programs of this machine:
     clients: [client]
 
 Faults act for 30 simulated seconds, or less in a short run. A client should work for $SAMESTEP_FAULT_SECONDS, retry after errors, then check its data, and \
-exit with 0 if all is well. Jobs end before that. All other services are servers, which crash. Assertions of the Antithesis SDKs and test \
+exit with 0 if all is well. Services in `jobs` end before the clients start. All others are servers, which crash. Assertions of the Antithesis SDKs and test \
 templates in /opt/antithesis/test/v1 are checks too.
 
 Keys of x-samestep:
   clients          the services that run the workload
   jobs             the services that end before it, such as a migration
   known            texts of causes that are counted, but fail nothing
-  faults           datacenter (default), swarm or none; or a mapping such as
-                   {preset: swarm, spare: [db], without: [clock], power_cuts: 1}
-                   without: crash, blackout, restart, pause, partition, network, clock, disk
-                   with: new_address, failed_fsync, full_disk, flipped_bit, lost_disk
+  faults           a preset, or a mapping such as {spare: [db], without: [clock]}
+    preset         datacenter (default), swarm or none
+    spare          the servers that never crash, restart or pause
+    with           new_address, failed_fsync, full_disk, flipped_bit, lost_disk
+    without        crash, blackout, restart, pause, partition, network, clock, disk
+    power_cuts     the most power cuts in one run
   vary, upgrade    the values of each variable, and the versions of each server
   duration         the time with faults in a full run (30s)
   short_runs       false: all runs are full
   date             the day on which the clocks begin, such as 2031-07-24 (the next midnight of UTC)
   disk             ext4 (default) or posix
-  ready            healthy or setup_complete: the start of the faults
+  ready            the start of the faults: healthy or setup_complete
   timeout          the limit for the start and for the end (5m)
   checker          judges the history in $SAMESTEP_HISTORY: a name such as queue, or a mapping
                    such as {type: log, allow_duplicates: true}
-  checkers         one checker for each `part` of the history, such as {jobs: queue, ids: set}
+  checkers         one checker for each `part` of the history, such as {orders: queue, ids: set}
   images           archives or OCI layouts, by image name
   share            paths that services without an image see
   crash_templates  true: power cuts hit the files of test commands

@@ -147,7 +147,14 @@ fn a_failure_is_replayed_exported_and_traced() {
     project.write("sub/a\x1b<\nb", "old\n");
     symlink("sub/a\x1b<\nb", project.path("link")).unwrap();
     project.script("save", "echo begun; ls >link");
-    project.expect("crash --report report.xml ./save", 1, r"kill: sub/a\u{1b}<\nb is empty");
+    project.expect(
+        "crash --report report.xml --report r.md --report r.html ./save",
+        1,
+        r"kill: sub/a\u{1b}<\nb is empty",
+    );
+    for page in ["r.md", "r.html"].map(|name| project.read(name)) {
+        assert!(page.contains("1 state") && !page.contains("1 run"), "{page}");
+    }
     let xml = project.read("report.xml");
     assert_eq!(
         roxmltree::Document::parse(&xml)

@@ -15,6 +15,7 @@ mod histories;
 mod hosts;
 mod images;
 mod known;
+mod manual;
 mod merge;
 mod project;
 mod saved;
