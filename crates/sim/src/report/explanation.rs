@@ -61,7 +61,8 @@ impl<'a> Explanation<'a> {
         if major.iter().all(Entry::is_exit) || self.outcome.report.tape.len() <= FEW_DECISIONS {
             return story_text(story) + &self.decisions_text() + &self.failures_text();
         }
-        story_text(&major) + &self.failures_text()
+        let minor = if major.len() < story.len() { "  minor faults: see the report\n" } else { "" };
+        story_text(&major) + minor + &self.failures_text()
     }
 
     fn decisions_text(&self) -> String {
@@ -76,7 +77,8 @@ impl<'a> Explanation<'a> {
     pub(crate) fn failures_text(&self) -> String {
         let mut text = String::new();
         if !self.failures.is_empty() {
-            let _ = writeln!(text, "  failure at {}:", seconds(self.outcome.report.ended_at));
+            let when = if self.outcome.abandoned().is_some() { "after" } else { "at" };
+            let _ = writeln!(text, "  failure {when} {}:", seconds(self.outcome.report.ended_at));
         }
         for failure in self.failures.iter().take(FAILURES_SHOWN_MAX) {
             let lines: Vec<String> = failure.to_string().lines().map(printable).collect();

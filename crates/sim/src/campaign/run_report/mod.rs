@@ -53,7 +53,7 @@ pub(super) fn explain<R>(
     let mut heading = heading(run);
     let is_partial = outcome.abandoned().is_some() || run.is_abandoned;
     if is_partial {
-        heading.push_str("  this report has only a part of the run\n");
+        heading.push_str("  this report has only a part of the run, and lacks any later fault\n");
     } else if outcome.report.hash != run.hash && !is_divergence {
         heading.push_str("  the run differed when it was repeated for this report\n");
         compare_with_repetitions(scenario, &request, &mut outcome, SEARCH_ATTEMPTS, None);
