@@ -95,6 +95,22 @@ fn the_story_of_a_store_names_the_lost_and_the_kept_write() {
 }
 
 #[test]
+fn a_long_write_is_torn_between_its_few_changes() {
+    let project = require!(directory());
+    let block = |letter: &str| "o".repeat(20 * 4096) + &letter.repeat(2 * 4096) + &"o".repeat(42 * 4096);
+    project.write("data", &block("o"));
+    project.write("new", &block("n"));
+    project.expect("crash dd if=new of=data bs=1M conv=notrunc,fsync", 1, "kill: data has neither");
+    // Only a power cut keeps the second change without the first.
+    project.write("torn", &block("n").replacen('n', "o", 4096));
+    project.expect(
+        "crash --check '! cmp data torn' dd if=new of=data bs=1M conv=notrunc,fsync",
+        1,
+        "lost: data",
+    );
+}
+
+#[test]
 fn partial_syncs_and_writes_have_the_recorded_results_of_ext4() {
     let project = require!(directory());
     let program = c::compile(&project.path(""), "calls", include_str!("../ext4/calls.c"), &[]);

@@ -30,29 +30,41 @@ pub(in crate::disk) enum Fate {
 impl Contents {
     /// The fates that lose something. They cover the last `write_count` writes.
     pub(in crate::disk) fn fates(&self, is_ext4: bool, write_count: usize) -> Vec<Fate> {
-        let mut writes: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
-        for unit in self.units(&self.dirty_data(0).sectors, is_ext4) {
-            writes.entry(last_write(unit)).or_default().push(unit[0].sector);
+        let mut writes: BTreeMap<u64, Vec<&[&Cached]>> = BTreeMap::new();
+        let dirty = self.dirty_data(0);
+        for unit in self.units(&dirty.sectors, is_ext4) {
+            writes.entry(last_write(unit)).or_default().push(unit);
         }
         let mut fates = vec![Fate::Lost, Fate::OnlyLength, Fate::OnlyOverwrites];
         fates.extend(writes.keys().next_back().copied().map(Fate::OnlyWrite));
         for (write, units) in writes.iter().rev().take(write_count) {
             fates.push(Fate::WithoutWrite(*write));
-            if let [others @ .., last] = &units[..]
-                && !others.is_empty()
+            // A store often rewrites a large block for a few changes.
+            let mut changed =
+                units.iter().filter(|unit| unit.iter().any(|it| it.bytes != self.on_medium(it.sector)));
+            if units.len() > 1
+                && let Some(last) = changed.next_back()
             {
-                fates.extend(
-                    others
-                        .iter()
-                        .take(write_count.min(UNITS_MAX))
-                        .chain([last])
-                        .copied()
-                        .map(Fate::WithoutUnit),
-                );
+                let chosen = changed.take(write_count.min(UNITS_MAX)).chain([last]);
+                fates.extend(chosen.map(|unit| Fate::WithoutUnit(unit[0].sector)));
             }
         }
         fates.extend((1..=self.earlier_lengths().len().min(write_count)).map(Fate::Before));
         fates
+    }
+
+    /// The start of the middle one of the pages that a write would change, if it changes several.
+    pub(in crate::disk) fn middle_of_changes(&self, offset: u64, bytes: &[u8]) -> Option<u64> {
+        let mut old = vec![0; bytes.len()];
+        let count = self.read(offset, &mut old);
+        let (size, end) = (self.page_range(0).end, offset.checked_add(bytes.len() as u64)?);
+        let is_changed = |page: &u64| {
+            let part =
+                to_index((page * size).max(offset) - offset)..to_index(((page + 1) * size).min(end) - offset);
+            old[..count].get(part.clone()) != Some(&bytes[part])
+        };
+        let changed: Vec<u64> = (offset / size..end.div_ceil(size)).filter(is_changed).collect();
+        (changed.len() > 1).then(|| changed[changed.len() / 2] * size)
     }
 
     /// The length and the dirty sectors that survive, in order.

@@ -146,6 +146,8 @@ pub(in crate::disk) struct Recorder {
 pub(in crate::disk) struct Before {
     next_inode: InodeId,
     len: u64,
+    /// The offset at which a kill interrupts a write.
+    middle: Option<u64>,
 }
 
 impl Recording {
@@ -262,9 +264,17 @@ impl Disk {
     }
 
     pub(in crate::disk) fn before_call(&self, operation: &Operation) -> Before {
+        let contents = operation.inode.map(|it| &self.tree.file(it).contents);
+        let middle = match (&operation.request, contents) {
+            (Request::Write { offset, .. }, Some(contents)) => {
+                contents.middle_of_changes(*offset, &operation.buffer)
+            }
+            _ => None,
+        };
         Before {
             next_inode: self.tree.next_inode,
-            len: operation.inode.map_or(0, |it| self.tree.file(it).contents.len()),
+            len: contents.map_or(0, crate::disk::contents::Contents::len),
+            middle,
         }
     }
 
@@ -305,7 +315,7 @@ impl Disk {
                 next_inode: before.next_inode,
                 date: self.tree.now,
             };
-            recorder.add_call(now, call, &path);
+            recorder.add_call(now, call, &path, before.middle);
         }
         if let Some(action) = action {
             let blocks = std::mem::take(&mut recorder.needed_blocks);
@@ -347,19 +357,18 @@ impl Recorder {
     }
 
     /// Linux copies a write page by page, and a kill can come between two. So a long write gets a step in its middle.
-    fn add_call(&mut self, now: SimTime, mut call: Call, path: &Path) {
+    fn add_call(&mut self, now: SimTime, mut call: Call, path: &Path, middle: Option<u64>) {
         self.written_bytes += call.bytes.len();
-        if let Request::Write { file, offset } = call.request {
-            let size = SECTOR_BYTES as u64;
-            let pages = offset / size..(offset + call.bytes.len() as u64).div_ceil(size);
-            if pages.end - pages.start > 1 && !self.is_amid_stores {
-                let middle = pages.start.midpoint(pages.end) * size;
-                let count = usize::try_from(middle - offset).expect("at most a buffer");
-                let bytes = call.bytes.split_off(count);
-                self.recording.events.push((now, Event::Call(Box::new(call.clone()))));
-                self.add_step(now, Action::PartOfWrite { count }, path.to_owned(), call.inode);
-                call = Call { request: Request::Write { file, offset: middle }, bytes, ..call };
-            }
+        if let Request::Write { file, offset } = call.request
+            && let Some(middle) = middle
+            && middle < offset + call.bytes.len() as u64
+            && !self.is_amid_stores
+        {
+            let count = usize::try_from(middle - offset).expect("at most a buffer");
+            let bytes = call.bytes.split_off(count);
+            self.recording.events.push((now, Event::Call(Box::new(call.clone()))));
+            self.add_step(now, Action::PartOfWrite { count }, path.to_owned(), call.inode);
+            call = Call { request: Request::Write { file, offset: middle }, bytes, ..call };
         }
         self.recording.events.push((now, Event::Call(Box::new(call))));
     }
