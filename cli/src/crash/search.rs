@@ -306,9 +306,10 @@ impl<'a> Search<'a> {
         if self.last_progress.elapsed() >= PROGRESS_INTERVAL {
             self.last_progress = Instant::now();
             note(&format!(
-                "  {} of {} points; causes so far: {}",
+                "  {} of {} points, {} states; causes so far: {}",
                 self.results.points_tried,
                 self.point_count,
+                self.results.tallies.values().map(|it| it.states).sum::<usize>(),
                 self.results.causes.len()
             ));
         }
