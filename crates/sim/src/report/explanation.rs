@@ -22,6 +22,8 @@ pub(crate) struct Explanation<'a> {
     timeline: Timeline,
     decisions: Vec<String>,
     outputs: BTreeMap<NodeId, NodeOutput<'a>>,
+    /// Whether this repetition was abandoned before the failure. Its story would then mislead.
+    pub(crate) ends_early: bool,
 }
 
 impl<'a> Explanation<'a> {
@@ -37,6 +39,7 @@ impl<'a> Explanation<'a> {
             timeline: Timeline::of_outcome(&title, outcome),
             decisions: decisions(outcome),
             outputs: outputs(&outcome.report.faults),
+            ends_early: false,
         }
     }
 
@@ -46,6 +49,9 @@ impl<'a> Explanation<'a> {
 
     /// The text for a terminal. If `again` is given, it may be called once to repeat the run for source lines.
     pub(crate) fn text(&self, again: Option<&dyn Fn(Keep) -> Outcome>) -> String {
+        if self.ends_early {
+            return self.failures_text();
+        }
         let mut text = story_text(&self.timeline.story) + &self.decisions_text();
         for (node, output) in &self.outputs {
             text.push_str(&output.last_text(node_name(&self.outcome.nodes, Some(*node))));
@@ -56,6 +62,9 @@ impl<'a> Explanation<'a> {
 
     /// The faults and the failure. Minor faults and other decisions are shown only if few are left, or if the run has no other fault.
     pub(crate) fn brief(&self) -> String {
+        if self.ends_early {
+            return self.failures_text();
+        }
         let story = &self.timeline.story;
         let major: Vec<Entry> = story.iter().filter(|entry| !entry.is_minor()).cloned().collect();
         if major.iter().all(Entry::is_exit) || self.outcome.report.tape.len() <= FEW_DECISIONS {
@@ -77,8 +86,8 @@ impl<'a> Explanation<'a> {
     pub(crate) fn failures_text(&self) -> String {
         let mut text = String::new();
         if !self.failures.is_empty() {
-            let when = if self.outcome.abandoned().is_some() { "after" } else { "at" };
-            let _ = writeln!(text, "  failure {when} {}:", seconds(self.outcome.report.ended_at));
+            let time = format!(" at {}", seconds(self.outcome.report.ended_at));
+            let _ = writeln!(text, "  failure{}:", if self.ends_early { "" } else { &time });
         }
         for failure in self.failures.iter().take(FAILURES_SHOWN_MAX) {
             let lines: Vec<String> = failure.to_string().lines().map(printable).collect();

@@ -52,8 +52,13 @@ pub(super) fn explain<R>(
     let is_divergence = matches!(known.first(), Some(Failure::Divergence(_)));
     let mut heading = heading(run);
     let is_partial = outcome.abandoned().is_some() || run.is_abandoned;
-    if is_partial {
-        heading.push_str("  this report has only a part of the run, and lacks any later fault\n");
+    let ends_early = is_partial && !run.is_abandoned;
+    if ends_early {
+        heading.push_str(
+            "  the repetition for this report was cut short: replay the run for its faults and logs\n",
+        );
+    } else if is_partial {
+        heading.push_str("  this report has only a part of the run\n");
     } else if outcome.report.hash != run.hash && !is_divergence {
         heading.push_str("  the run differed when it was repeated for this report\n");
         compare_with_repetitions(scenario, &request, &mut outcome, SEARCH_ATTEMPTS, None);
@@ -63,7 +68,8 @@ pub(super) fn explain<R>(
     } else {
         &outcome.report.failures
     };
-    let explanation = Explanation::new(&outcome, failures);
+    let mut explanation = Explanation::new(&outcome, failures);
+    explanation.ends_early = ends_early;
     let again = |keep| scenario.run(&Request { keep, ..request.clone() });
     let mut body = explanation.text((!is_partial && is_worth_source_lines(&outcome)).then_some(&again));
     let _ = writeln!(body, "  ended at {}, event {}", outcome.report.ended_at, outcome.report.events);
