@@ -17,6 +17,7 @@ use super::{calls, export};
 use crate::Result;
 use crate::args::ReplayArgs;
 use crate::files::{hide_from_failure, read_json};
+use crate::report::INCONCLUSIVE;
 use crate::terminal::{note, print, print_log_line};
 
 pub(crate) fn is_failure(directory: &Path) -> bool {
@@ -41,16 +42,25 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
         })?;
 
     let baseline = Baseline::run(subject)?;
-    if saved["calls"] != fingerprint(&baseline) {
+    let has_changed = saved["calls"] != fingerprint(&baseline);
+    if has_changed {
         note(
             "warning: the command makes other calls than in the search, so this is another crash. To test a fix, run `samestep crash` again",
         );
     }
     let finding = Finding::new(&baseline, crash, saved["file"].as_str())?;
-    let text = if finding.is_failure() {
-        format!("{}\n{}", finding.headline(), finding.details(LINES_MAX))
+    let (code, text) = if finding.is_failure() {
+        (1, format!("{}\n{}", finding.headline(), finding.details(LINES_MAX)))
+    } else if has_changed {
+        (
+            INCONCLUSIVE,
+            format!(
+                "{}\nINCONCLUSIVE: this other crash passes, but the bug may only have moved\n",
+                finding.event()
+            ),
+        )
     } else {
-        format!("{}\nthis run passes\n", finding.event())
+        (0, format!("{}\nthis run passes\n", finding.event()))
     };
     if let Some(directory) = &args.export {
         let is_new = |it: &&Path| *it != Path::new("") && it.symlink_metadata().is_err();
@@ -78,7 +88,7 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
         }
     }
     print(&text);
-    Ok(finding.is_failure().into())
+    Ok(code)
 }
 
 /// A hash of the calls in the run without faults.

@@ -83,6 +83,7 @@ fn a_stopped_search_keeps_its_failures_and_does_not_pass() {
         let text = finish(search, code);
         assert!(text.contains(expected) && project.read("r.json").contains(expected), "{text}");
         if code == 1 {
+            assert!(!text.contains("faults: none"), "{text}");
             project.expect("replay sim-failures/1", 1, "File exists");
         }
     }

@@ -194,7 +194,7 @@ fn a_failure_is_replayed_exported_and_traced() {
         (project.read("sim-failures/2/report.txt").into(), Vec::new())
     );
     project.script("save", "ls >new; sync new; mv new link");
-    project.expect("replay sim-failures/2", 0, "other calls than in the search");
+    project.expect("replay sim-failures/2", 3, "other calls than in the search");
 }
 
 #[test]
