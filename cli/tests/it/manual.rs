@@ -69,6 +69,13 @@ fn all_keys_of_the_json_report_are_listed() {
     assert_same(&report.into_keys().collect(), table(REFERENCE, "Key in JSON").into_keys(), "the guide");
 }
 
+/// The README leads to the source of that page, where an include shows nothing.
+#[test]
+fn the_first_compose_file_is_that_of_the_example() {
+    let page = include_str!("../../../docs/guide/src/compose.md");
+    assert!(page.contains(include_str!("../../../examples/compose-orders/compose.yaml")));
+}
+
 #[track_caller]
 fn assert_same(actual: &Names, listed: impl IntoIterator<Item = String>, source: &str) {
     let listed = Names::from_iter(listed);
