@@ -150,7 +150,7 @@ impl<'a> Search<'a> {
     fn try_round(&mut self, round: &[&Point], is_far: bool) {
         let mut walk = self.baseline.walk();
         for point in round {
-            if self.is_over() {
+            if self.is_over() && point.faults != [Fault::Kill] {
                 self.left.insert(point.step);
                 continue;
             }
@@ -175,7 +175,8 @@ impl<'a> Search<'a> {
         let mut walk = self.baseline.walk();
         for &&Point { step, .. } in round.iter().filter(|it| it.faults.contains(&Fault::Kill)) {
             if self.is_over() {
-                break;
+                self.left.insert(step);
+                continue;
             }
             walk.advance(step);
             self.try_crash(&mut walk, step, Crash::Kill { step }, Plan::KEEPS_ALL);
