@@ -188,7 +188,7 @@ impl Network {
         self.send_reset(kernel, id.other());
     }
 
-    /// Whether the one reset of its peer may never reach `id`, which would then wait for ever.
+    /// Whether the one reset of its peer may never reach `id`, which has no timeout for that.
     fn misses_reset(&self, id: EndId) -> bool {
         let connection = self.connections.get(id.connection).expect("the connection must exist");
         let (end, back) = (connection.end(id.side), connection.flow(id.side.other()));
