@@ -32,12 +32,12 @@ fill_disk() {
   sync --file-system disk
 }
 
-# Goes on with a copy of the live device. The copy lacks all that ext4 has not yet written.
+# Goes on with a copy of the live device. The copy lacks all that ext4 has not yet written. Arguments go to mount.
 cut_power() {
   cp image copy
   umount disk
   mv copy image
-  mount -o loop image disk
+  mount -o loop "$@" image disk
 }
 
 # Usage: kill_before CALLS PATH COMMAND...
