@@ -26,6 +26,13 @@ pub(super) const ROWS: &[Row] = &[
         ..ROW
     },
     Row {
+        name: "version",
+        is_quick: true,
+        commands: &[".ci/version"],
+        files: &[".ci/last-release", ".ci/version", "CHANGELOG.md", "programs/Cargo.toml"],
+        ..ROW
+    },
+    Row {
         name: "book",
         is_quick: true,
         commands: &["mdbook build docs/guide"],
