@@ -39,6 +39,16 @@ fn reports_keep_their_keys_and_types() {
     }
 }
 
+#[test]
+fn released_shards_merge_and_their_failure_replays() {
+    let project = require!(Project::copy_of("tests/golden/shards"));
+    project.expect("merge 1.json", 3, "shard 2 of 2 is missing");
+    project.expect("merge 1.json 2.json --report r.json", 1, "FAILED: 1 of 6 runs");
+    let report: Value = serde_json::from_str(&project.read("r.json")).unwrap();
+    assert_eq!(report["faults"]["db1"]["crash"], 4);
+    project.expect(&format!("replay {}", report["causes"][0]["replay"]), 1, "the order is too large");
+}
+
 /// `new` may have further keys, and other values.
 fn assert_shape(golden: &Value, new: &Value, path: &str) {
     match (golden, new) {

@@ -34,6 +34,11 @@ fn short_runs_disk_failures_and_upgrades_keep_their_runs() {
     assert_hashes(include_str!("../golden/services.txt"));
 }
 
+#[test]
+fn each_named_strategy_keeps_its_runs() {
+    assert_hashes(include_str!("../golden/strategies.txt"));
+}
+
 /// Each line of `saved` has a system, a hash and a replay line.
 fn assert_hashes(saved: &str) {
     assert!(!saved.is_empty());
@@ -62,16 +67,18 @@ fn define(system: &str, test: &mut Test) {
                 Ok(())
             });
         }
-        "services" => add_services(test, &[]),
-        "operated" => add_services(test, &DiskFailure::ALL),
+        "services" => add_services(test, &[], false),
+        "application" => add_services(test, &[], true),
+        "operated" => add_services(test, &DiskFailure::ALL, false),
         _ => panic!("no system is called {system}"),
     }
     test.client("user", write_all_the_time);
     test.chaos(if system == "swarm" { Chaos::swarm() } else { Chaos::datacenter() }.for_secs(8));
 }
 
-/// The members of a Compose file. With `failures`, they also have an upgrade and a setting.
-fn add_services(test: &mut Test, failures: &[DiskFailure]) {
+/// The members of a Compose file. With `failures`, they also have an upgrade and a setting. The servers of an
+/// application have child processes, and can get new addresses.
+fn add_services(test: &mut Test, failures: &[DiskFailure], is_application: bool) {
     let is_operated = !failures.is_empty();
     let delay = if is_operated { test.pick_settings(&[3])[0] } else { 0 };
     let policy = |index| Policy {
@@ -83,6 +90,7 @@ fn add_services(test: &mut Test, failures: &[DiskFailure]) {
         services: (0..3).map(policy).collect(),
         narrator: "conductor".to_owned(),
         disk_failures: failures.iter().map(|failure| (*failure, vec![0, 1, 2])).collect(),
+        movable: is_application.then(|| (0..3).map(|index| format!("server-{index}")).collect()),
         ..Supervision::default()
     });
     test.supervise(&supervisor);
@@ -98,6 +106,9 @@ fn add_services(test: &mut Test, failures: &[DiskFailure]) {
         let server = service(format!("server-{index}"), 1 + index, workload::Role::Server, sibling);
         let _server = test.service(server, "", move |node| {
             supervisor.handle_boot(index.into());
+            if is_application {
+                drop(node.task().spawn("parent", have_children(node.clone())));
+            }
             Box::pin(serve(node))
         });
     }
@@ -150,6 +161,17 @@ async fn touch_shared_data(node: SimContext) {
                 simulator.note_site(site, SiteNote::Race);
             }
         }
+    }
+}
+
+/// Reports child processes, as guest does. The hash of the run shows which of them a fault has killed.
+async fn have_children(node: SimContext) {
+    let simulator = simulator::current().unwrap();
+    let program = simulator.add_program(None);
+    simulator.set_children(program, &[2, 3, 4, 5, 6]);
+    loop {
+        let child = std::future::poll_fn(|cx| simulator.poll_kill(program, cx)).await;
+        node.sleep(Duration::from_millis(child.into())).await;
     }
 }
 
