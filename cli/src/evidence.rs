@@ -17,7 +17,7 @@ use crate::terminal::{note, print, print_log_line, word};
 /// Makes the run without a look inside. `at` must be within it.
 pub(crate) fn first_run(project: &Project, line: &str, at: Option<Duration>) -> Result<Replay> {
     let replay = project.replay(line)?;
-    replay.original().warnings.lines().for_each(note);
+    replay.original().warnings.iter().for_each(|warning| note(&warning.to_string()));
     let end = replay.original().end.time;
     if at.is_some_and(|at| at > end) {
         return Err(format!("the run ends at {}: choose an earlier `--at`", seconds(end)).into());

@@ -31,19 +31,13 @@ pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
     }
     if let Some(service) = args.exec {
         // The run of the command ends early, so only a whole one has the saved hash.
-        let whole = project.replay(&line)?;
-        whole.original().warnings.lines().filter(|it| it.contains("another run than")).for_each(note);
+        evidence::first_run(&project, &line, None)?;
         return project.exec(&line, &Exec { at: args.at, service, words: args.command }, note);
     }
     let output = files.output(&project, directory)?;
     let run = replay(&line, &output, args.logs.then(log_printer), &|test| project.define(test))?;
-    // The report begins with a warning for each change since the failure.
-    let mut report = run.text.as_str();
-    while let Some((warning, rest)) = report.split_once('\n').filter(|_| report.starts_with("warning: ")) {
-        note(warning);
-        report = rest;
-    }
-    print(&format!("{report}{}", files_text(run.directory.as_ref())));
+    run.changes.iter().for_each(|warning| note(&warning.to_string()));
+    print(&format!("{}{}", run.text, files_text(run.directory.as_ref())));
     Ok(if run.is_abandoned { INCONCLUSIVE } else { run.failure.is_some().into() })
 }
 

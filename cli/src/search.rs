@@ -6,7 +6,7 @@ use std::sync::Mutex;
 
 use samestep_compose::Project;
 use samestep_sim::IterationControl;
-use samestep_sim::command::{Doubt, Findings, Listener, Search, Verdict, new_seed};
+use samestep_sim::command::{Doubt, Findings, Listener, NoteKind, Search, Verdict, new_seed};
 
 use crate::args::TestArgs;
 use crate::files::Files;
@@ -77,7 +77,7 @@ pub(crate) fn run(args: &TestArgs) -> Result<u8> {
     });
     let mut report = Report { project: project.name().to_owned(), replayer: output.replayer, ..report }
         .with_findings(findings);
-    report.notes.extend(doubt.iter().filter(|_| has_failed).cloned());
+    report.notes.extend(doubt.iter().filter(|_| has_failed).map(|doubt| NoteKind::Warning.note(doubt)));
     report.judge(has_failed, doubt, args.strict);
     print(&report.text());
     report.write(&args.report)?;

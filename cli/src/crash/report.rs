@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use samestep_sim::command::Note;
+use samestep_sim::command::NoteKind::{NotChecked, Warning};
 use samestep_sim::crash::Failures;
 use serde_json::{Value, json};
 
@@ -43,19 +45,21 @@ pub(super) fn of_search(
             };
             match failures.write(&files) {
                 Ok(directory) => cause.directory = Some(directory.display().to_string()),
-                Err(error) => report.notes.push(format!(
-                    "warning: cannot write to {}: {error}. Choose another --output",
-                    output.display()
-                )),
+                Err(error) => {
+                    report.notes.push(Warning.note(format!(
+                        "cannot write to {}: {error}. Choose another --output",
+                        output.display()
+                    )))
+                }
             }
             report.causes.push(report::Cause { command: report.command_of(&cause), ..cause });
         }
         if let count @ 1.. = causes.count() {
-            report.notes.push(format!(
-                "not shown: {} after a {}",
+            report.notes.push(Warning.note(format!(
+                "the report leaves out {} after a {}",
                 counted(count, "further cause"),
                 fault.words()
-            ));
+            )));
         }
     }
     report.notes.dedup();
@@ -65,7 +69,7 @@ pub(super) fn of_search(
         !has_failed && results.tallies.contains_key(&Fault::PowerCut),
         &mut report.notes,
     );
-    report.notes.extend(results.doubt.iter().filter(|_| has_failed).map(|doubt| format!("warning: {doubt}")));
+    report.notes.extend(results.doubt.iter().filter(|_| has_failed).map(|doubt| Warning.note(doubt)));
     report.runs = results.tallies.values().map(|it| it.states).sum();
     report.failed_runs = results.tallies.values().map(|it| it.bad_states).sum();
     report.crash = Some(summary(&results, report.runs, rule));
@@ -99,7 +103,7 @@ fn summary(results: &Results, states: usize, rule: String) -> CrashSummary {
 }
 
 /// Returns the rule that each state must meet, and adds notes on the changes that it does not cover.
-fn describe_rule(baseline: &Baseline, survives_power_cuts: bool, notes: &mut Vec<String>) -> String {
+fn describe_rule(baseline: &Baseline, survives_power_cuts: bool, notes: &mut Vec<Note>) -> String {
     let subject = baseline.subject();
     let names = |paths: BTreeSet<&Path>| {
         let mut names: Vec<String> = paths.iter().take(LINES_MAX).map(|path| subject.show(path)).collect();
@@ -108,7 +112,7 @@ fn describe_rule(baseline: &Baseline, survives_power_cuts: bool, notes: &mut Vec
     };
     notes.extend(
         names(baseline.changed_paths(false))
-            .map(|it| format!("not checked, because they are outside of this directory: {it}")),
+            .map(|it| NotChecked.note(format!("the files that are outside of this directory: {it}"))),
     );
     let mut rule = "the check succeeds".to_owned();
     if subject.check.is_none() {
@@ -116,12 +120,15 @@ fn describe_rule(baseline: &Baseline, survives_power_cuts: bool, notes: &mut Vec
         rule = format!("these files have their old or their new contents: {compared}");
         notes.extend(
             names(baseline.uncompared_files())
-                .map(|it| format!("not checked, because they are new or removed: {it}")),
+                .map(|it| NotChecked.note(format!("the files that are new or removed: {it}"))),
         );
         if survives_power_cuts {
             notes.extend(names(baseline.undurable_files()).map(|it| {
-                    format!("note: a power cut after the exit can restore the old contents of {it}. To prevent that, fsync the file, and after a rename its directory")
-                }));
+                Warning.note(format!(
+                    "a power cut after the exit can restore the old contents of {it}. \
+                     To prevent that, fsync the file, and after a rename its directory"
+                ))
+            }));
         }
     }
     rule

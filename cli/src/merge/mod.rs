@@ -6,7 +6,7 @@ mod sum;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use samestep_sim::command::save;
+use samestep_sim::command::{NoteKind, save};
 
 use crate::Result;
 use crate::args::MergeArgs;
@@ -49,7 +49,7 @@ pub(crate) fn run(args: &MergeArgs) -> Result<u8> {
         0 => first.clone(),
         more => format!("{first}; and {}", counted(more, "other problem")),
     });
-    merged.notes.extend(problems.iter().map(|problem| format!("warning: {problem}")));
+    merged.notes.extend(problems.iter().map(|problem| NoteKind::Warning.note(problem)));
     save_regressions(&mut merged, &args.regressions.clone().unwrap_or_else(|| default_regressions(&inputs)));
     let reports = || inputs.iter().map(|(_, report)| report);
     let is_strict = args.strict || reports().flat_map(|it| &it.shard).any(|shard| shard.strict);
@@ -66,8 +66,7 @@ fn read(path: &Path) -> Result<Report> {
         return Err(format!("it is no file of at most {} MiB; {ADVICE}", BYTES_MAX >> 20).into());
     }
     let text = fs::read_to_string(path)?;
-    let report: Report = serde_json::from_str(text.trim_start_matches('\u{feff}'))
-        .map_err(|error| format!("{error}; {ADVICE}"))?;
+    let report = Report::from_json(&text).map_err(|error| format!("{error}; {ADVICE}"))?;
     match report.version {
         _ if report.master_seed.is_empty() => Err(format!("it is no report of one search; {ADVICE}").into()),
         VERSION => Ok(report),
@@ -108,10 +107,12 @@ fn save_regressions(merged: &mut Report, path: &Path) {
     let lines: Vec<&String> = merged.causes.iter().flat_map(|cause| &cause.regression).collect();
     if !lines.is_empty() {
         merged.notes.push(match lines.iter().try_for_each(|line| save(line, path)) {
-            Ok(()) => {
-                format!("saved {} in {}: commit that file", counted(lines.len(), "failure"), path.display())
-            }
-            Err(error) => format!("warning: {}: {error}", path.display()),
+            Ok(()) => NoteKind::SavedFailure.note(format!(
+                "saved {} in {}: commit that file",
+                counted(lines.len(), "failure"),
+                path.display()
+            )),
+            Err(error) => NoteKind::Warning.note(format!("{}: {error}", path.display())),
         });
     }
 }

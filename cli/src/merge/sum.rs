@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::path::Path;
 
+use samestep_sim::command::{Note, NoteKind};
+
 use super::Input;
 use crate::report::{Cause, Report, VERSION, Verdict};
 
@@ -149,22 +151,16 @@ fn behaviours(inputs: &[Input]) -> Vec<[usize; 2]> {
     points
 }
 
-/// The warnings, the notes on saved failures, and the faults that no shard has tried.
-fn notes(inputs: &[Input]) -> Vec<String> {
-    let is_warning = |note: &str| note.starts_with("warning:");
-    let all = inputs.iter().flat_map(|(_, report)| &report.notes).map(|note| (note, 1));
-    let notes = grouped(
-        all,
-        |(note, _)| if is_warning(note) { shape(note) } else { (*note).clone() },
-        |sum, _| sum.1 += 1,
-    );
-    let is_kept = |(note, count): &(&String, usize)| {
-        is_warning(note)
-            || note.starts_with("saved failure")
-            || note.contains("sim-regressions/")
-            || (*count >= inputs.len() && note.starts_with("not tried"))
+/// Each fact once. A fault is untried only if no shard has tried it, and the statistics of one shard do not describe all.
+fn notes(inputs: &[Input]) -> Vec<Note> {
+    let searched = inputs.iter().filter(|(_, report)| report.runs > 0).count();
+    let all = inputs.iter().flat_map(|(_, report)| report.notes.clone()).map(|note| (note, 1));
+    let notes = grouped(all, |(note, _)| (note.kind, note.key.clone()), |(_, shards), _| *shards += 1);
+    let is_kept = |(note, shards): &(Note, usize)| match note.kind {
+        NoteKind::Warning | NoteKind::SavedFailure | NoteKind::NotChecked => true,
+        NoteKind::NotTried | NoteKind::Detail => *shards >= searched,
     };
-    notes.into_iter().filter(is_kept).map(|(note, _)| note.clone()).collect()
+    notes.into_iter().filter(is_kept).map(|(note, _)| note).collect()
 }
 
 /// One item for each key, in the order of the keys.

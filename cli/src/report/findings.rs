@@ -10,8 +10,6 @@ impl Report {
         let Findings {
             runs, saved_runs, failed_runs, fails_without_faults, abandoned, signalled, tally, ..
         } = findings;
-        let notes =
-            findings.unused_faults.lines().chain(findings.notes.lines()).filter(|line| !line.is_empty());
         let faults = tally.faults.iter().map(|(service, counts)| {
             (service.clone(), counts.iter().map(|(kind, runs)| (kind.name().to_owned(), *runs)).collect())
         });
@@ -39,7 +37,7 @@ impl Report {
                 .filter_map(<[_]>::last)
                 .copied()
                 .collect(),
-            notes: notes.map(str::to_owned).collect(),
+            notes: findings.notes,
             ..self
         }
     }

@@ -35,7 +35,7 @@ impl Report {
         });
         let head = ["", "kind", "result"].map(str::to_owned).to_vec();
         let notes: Vec<String> =
-            self.remarks().iter().map(|line| format!("<p>{}</p>", escaped(line))).collect();
+            self.lines(|_| true).iter().map(|line| format!("<p>{}</p>", escaped(line))).collect();
         let sections = [
             ("Causes", self.causes.iter().map(|cause| article(cause, self.unit())).collect()),
             ("Abandoned runs", abandoned.collect()),

@@ -3,18 +3,23 @@
 use std::time::Duration;
 
 use samestep_lane_runner::junit::{self, Case, Outcome};
+use samestep_sim::command::NoteKind;
 
 use super::{Property, Report, Status, headline};
 use crate::terminal::{counted, printable};
 
 impl Report {
-    /// One test case for the search, one per cause, known or not, and one per property that is no cause.
+    /// One test case for the search, one per cause, known or not, one per property that is no cause, and a
+    /// skipped one for each part that was not tried or not checked.
     pub(super) fn junit(&self) -> String {
         let passed = || Outcome::Passed { output: String::new() };
         let mut cases = Vec::new();
         match &self.reason {
             Some(reason) => cases.push(("search".to_owned(), Outcome::Error { message: printable(reason) })),
-            None if self.causes.is_empty() => cases.push(("search".to_owned(), passed())),
+            None if self.causes.is_empty() => cases.push((
+                "search".to_owned(),
+                Outcome::Passed { output: printable(&self.lines(|_| true).join("\n")) },
+            )),
             None => {}
         }
         for cause in &self.causes {
@@ -43,6 +48,12 @@ impl Report {
                 Status::Failed | Status::Known | Status::Reached => continue,
             };
             cases.push((format!("{kind}: {name}"), outcome));
+        }
+        // An unreached property has its case already.
+        for note in (Self { properties: Vec::new(), ..self.clone() }).remarks() {
+            if matches!(note.kind, NoteKind::NotTried | NoteKind::NotChecked) {
+                cases.push((note.to_string(), Outcome::Skipped { message: printable(&note.text) }));
+            }
         }
         let case = |(name, outcome): (String, _)| Case {
             suite: printable(&self.project),

@@ -2,7 +2,9 @@
 
 use std::fmt::Write as _;
 
-use super::{Report, Status};
+use samestep_sim::command::NoteKind;
+
+use super::Report;
 use crate::terminal::{counted, printable};
 
 impl Report {
@@ -19,10 +21,7 @@ impl Report {
                 printable(&command).replace('\n', " ")
             );
         }
-        let unreached = self.properties.iter().filter(|it| it.status == Status::Unreached);
-        let mut items = self.remarks();
-        items.retain(|it| ["warning:", "known:", "not checked:"].iter().any(|start| it.starts_with(start)));
-        items.extend(unreached.map(|it| format!("not reached: {}", it.name)));
+        let items = self.lines(|kind| kind != NoteKind::Detail);
         text.extend(items.iter().take(ITEMS_MAX).map(|item| format!("\n- {}", escaped(item))));
         match [self.entries().count(), items.len()].map(|count| count.saturating_sub(ITEMS_MAX)) {
             [0, 0] => text + "\n",

@@ -6,13 +6,14 @@ mod html;
 mod junit;
 mod markdown;
 mod plot;
+mod stored;
 mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use samestep_sim::command::{self, Abandoned, DiskFailure, Effect};
+use samestep_sim::command::{self, Abandoned, DiskFailure, Effect, Note, NoteKind};
 use serde::{Deserialize, Serialize};
 
 use crate::Result;
@@ -48,7 +49,8 @@ pub(crate) struct Report {
     pub(crate) strategies: Vec<Strategy>,
     /// Numbers of runs, each with the number of behaviours that they reached.
     pub(crate) behaviours: Vec<[usize; 2]>,
-    pub(crate) notes: Vec<String>,
+    #[serde(rename = "typed_notes")]
+    pub(crate) notes: Vec<Note>,
     /// `None` for a merge, and for a report of a release.
     pub(crate) shard: Option<Shard>,
     /// The command that takes a replay line as its last argument.
@@ -216,7 +218,7 @@ impl Report {
             Some("xml") => self.junit(),
             Some("html") => self.html(),
             Some("md") => self.markdown(),
-            _ => serde_json::to_string_pretty(self)? + "\n",
+            _ => self.to_json(),
         };
         Ok(fs::write(path, text)?)
     }
@@ -273,27 +275,39 @@ impl Report {
         }
     }
 
-    /// The notes, and lines about the parts of the test that did not count.
-    fn remarks(&self) -> Vec<String> {
-        // The table of faults says the same.
-        let mut lines: Vec<String> =
-            self.notes.iter().filter(|it| !it.starts_with("these faults were enabled")).cloned().collect();
-        let unended =
-            self.properties.iter().filter(|it| it.kind == "command" && it.status == Status::Unreached);
-        lines.extend(unended.map(|it| format!("the test command {} ended in no run", it.name)));
-        let unchecked = self.checks.iter().filter(|(_, runs)| **runs == 0 && self.verdict != Verdict::Failed);
-        lines.extend(
-            unchecked.map(|(name, _)| format!("not checked: {name}, because of a known failure in each run")),
-        );
-        lines.extend(
-            self.combinations
-                .map(|it| format!("the runs had {} of {} combinations of `vary`", it.tried, it.total)),
-        );
-        lines.extend(self.known.iter().map(|Known { text, runs, message }| match message {
+    /// The notes, with those that follow from the other fields, in the order of their kinds.
+    pub(crate) fn remarks(&self) -> Vec<Note> {
+        let mut notes = self.notes.clone();
+        for Property { kind, name, .. } in self.properties.iter().filter(|it| it.status == Status::Unreached)
+        {
+            notes.push(NoteKind::NotChecked.note(match kind.as_str() {
+                "command" => format!("the test command {name} ended in no run"),
+                _ => format!("the assertion {name:?} never held in any run"),
+            }));
+        }
+        for (name, _) in self.checks.iter().filter(|(_, runs)| **runs == 0 && self.verdict != Verdict::Failed)
+        {
+            notes.push(NoteKind::NotChecked.note(format!("{name}, because of a known failure in each run")));
+        }
+        notes.extend(self.combinations.map(|Combinations { tried, total }| {
+            let had = format!("the runs had {tried} of {total} combinations of `vary`");
+            if tried < total {
+                NoteKind::NotTried.note(format!("some settings, because {had}"))
+            } else {
+                NoteKind::Detail.note(had)
+            }
+        }));
+        notes.sort_by_key(|note| note.kind);
+        notes
+    }
+
+    /// A line for each remark of the wanted kinds, and for each known cause.
+    fn lines(&self, is_wanted: impl Fn(NoteKind) -> bool) -> Vec<String> {
+        let known = self.known.iter().map(|Known { text, runs, message }| match message {
             Some(message) => format!("known: {runs} x {}", headline(message)),
             None => format!("known: no run had {text:?}. If it is fixed, remove it from `x-samestep.known`"),
-        }));
-        lines
+        });
+        self.remarks().iter().filter(|note| is_wanted(note.kind)).map(Note::to_string).chain(known).collect()
     }
 
     /// The kinds of faults, and then a row for each service. Empty if the search has made no run.

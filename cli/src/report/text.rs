@@ -14,7 +14,7 @@ impl Report {
             let files = files_text(cause.directory.as_ref().filter(|_| cause.crash.is_none()));
             let _ = write!(text, "\ncause {number} of {}: {}{files}", self.causes.len(), cause.story);
         }
-        let remarks = self.remarks();
+        let remarks = self.lines(|_| true);
         text.extend(remarks.first().map(|_| '\n'));
         text.extend(remarks.into_iter().map(|line| line + "\n"));
         let (verdict, rest) = self.conclusion();

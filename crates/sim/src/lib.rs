@@ -142,6 +142,7 @@ pub mod command {
     pub use crate::campaign::verdict::{KnownCause, Property, PropertyStatus, Verdict};
     pub use crate::disk::{ImageEntry, ImageKind, Loss};
     pub use crate::failure::limit::stop_when;
+    pub use crate::failure::note::{Note, NoteKind};
     pub use crate::kernel::fault_log::effects::Effect;
     pub use crate::report::html::{COLOURS, escaped as escape_html};
     pub use crate::report::{ExportedDisk, Shortfalls, prepare_export, write_entries};

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::assertions::{AssertionStats, publish_checks};
 use crate::campaign::environment::{Environment, TestName};
 use crate::campaign::failure_text::{
-    failure_text, notes, reach_text, unused_faults_text, verdict_text, warnings_text,
+    failure_text, notes, reach, unused_faults_text, verdict_text, warnings_text,
 };
 use crate::campaign::fresh_process::{FreshProcess, ProcessRole, enter_check};
 use crate::campaign::parallel::jobs_of_machine;
@@ -21,6 +21,7 @@ use crate::campaign::run_report::{request_with_events, run_single};
 use crate::campaign::verdict::Verdict;
 use crate::campaign::{self, CampaignPlan, CampaignReport, IterationControl};
 use crate::failure::Failure;
+use crate::failure::note::lines;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
@@ -292,8 +293,8 @@ impl Check {
             "{}",
             failure_text(&name, &test, &scenario, &report, directory.as_ref())
         );
-        let notes = unused_faults_text(&report) + &notes(&report) + &verdict_text(&report);
-        let (work, reach) = (report.work.text(), reach_text(&report, "SIM_SEEDS"));
+        let notes = unused_faults_text(&report) + &lines(notes(&report)) + &verdict_text(&report);
+        let (work, reach) = (lines(report.work.note()), lines(reach(&report, "SIM_SEEDS")));
         let output = format!("{name}: {} seeds passed\n{}{work}{reach}", report.runs, notes.trim_start());
         assert!(!self.is_starved(&report), "{output}`Check::fail_on_starvation` makes this a failure");
         if notes.is_empty() && !report.reach.is_growing() && environment.time_limit.is_none() {

@@ -19,7 +19,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::campaign::check::{COMPARE_EVERY, SHRINK_RUNS_MAX, test_scenario};
 use crate::campaign::environment::{TestName, seed_of_shard};
-use crate::campaign::failure_text::{notes, reach_text, unused_faults_text, warnings_text};
+use crate::campaign::failure_text::{notes, reach, unused_faults_text, warnings, warnings_text};
 use crate::campaign::parallel::jobs_of_machine;
 use crate::campaign::progress::{print_now, with_reports_of_long_runs};
 use crate::campaign::replay_line::inputs::Inputs;
@@ -36,6 +36,7 @@ use crate::campaign::{
 use crate::failure::Failure;
 use crate::failure::known::entry_for;
 use crate::failure::limit::{Limit, is_stop_requested};
+use crate::failure::note::Note;
 use crate::failure::stuck::with_watch;
 use crate::report::{Explanation, FailureDirectory, counted};
 use crate::run::listener::Listener;
@@ -113,9 +114,7 @@ pub struct Findings {
     /// The assertions that programs have declared or executed, and the test commands.
     pub properties: Vec<Property>,
     /// Warnings, and the work of the median run.
-    pub notes: String,
-    /// A line with the faults that never took effect, or no text.
-    pub unused_faults: String,
+    pub notes: Vec<Note>,
     /// A hash of the services and their faults, without the date.
     pub configuration: u64,
     /// The counters.
@@ -169,6 +168,8 @@ pub struct ExplainedRun {
     pub line: String,
     /// Its line for a regression file, with the facts of the run.
     pub saved: Option<String>,
+    /// A warning for each change of the test since the replay line was saved.
+    pub changes: Vec<Note>,
     /// The report for a terminal.
     pub text: String,
     /// The directory of its files. `None` if there are too many causes, or if the text ends with an error.
@@ -327,10 +328,10 @@ impl Findings {
                 ..Cause::new(run, cause, report)
             });
         }
-        let reach =
-            if report.failed.is_empty() { reach_text(report, "--runs or --time") } else { String::new() };
-        let notes = notes(report) + &report.work.lengths_text() + &report.work.text() + &reach;
-        Self { causes, notes, unused_faults, ..Self::of(report) }
+        let reach = reach(report, "--runs or --time").filter(|_| report.failed.is_empty());
+        let mut notes = notes(report);
+        notes.extend([report.work.lengths(), report.work.note(), reach].into_iter().flatten());
+        Self { causes, notes, ..Self::of(report) }
     }
 
     /// Only a failure outweighs an abandoned run, or a request to stop.
@@ -359,8 +360,7 @@ impl Findings {
 
             checked: report.checked(),
             properties: report.properties(),
-            notes: String::new(),
-            unused_faults: String::new(),
+            notes: Vec::new(),
             configuration: 0,
             tally: report.tally.clone(),
         }
@@ -406,6 +406,7 @@ impl ExplainedRun {
             is_abandoned: false,
             saved: None,
             line,
+            changes: Vec::new(),
             text: String::new(),
             directory: None,
         }
@@ -469,7 +470,7 @@ fn never_ready(outcome: &mut Outcome, output: &Output, directory: &FailureDirect
         verdict: Verdict::Inconclusive(Doubt::NeverReady),
         failed_runs: 1,
         causes: vec![Cause::new(run, &outcome.cause().unwrap_or_default(), &report)],
-        notes: warnings_text(&outcome.report.diagnostics.warnings),
+        notes: warnings(&outcome.report.diagnostics.warnings).collect(),
         ..Findings::of(&report)
     }
 }

@@ -9,6 +9,8 @@ use crate::campaign::search::branches::Reach;
 use crate::campaign::verdict::Verdict;
 use crate::campaign::{CAUSES_SHOWN_MAX, CampaignReport, FailedRun};
 use crate::failure::escaped;
+use crate::failure::note::NoteKind::{Detail, NotTried, Warning};
+use crate::failure::note::{Note, lines};
 use crate::failure::rank::Rank;
 use crate::report::FailureDirectory;
 use crate::run::request::Scenario;
@@ -55,10 +57,9 @@ pub(crate) fn failure_text(
         let _ = writeln!(output, "\nand {} more", failed - shown.len() - listed.len());
     }
     output.push_str(&unused_faults_text(report));
-    output.push_str(&notes(report));
-    output.push_str(&report.work.text());
+    output.push_str(&lines(notes(report).into_iter().chain(report.work.note())));
     if failed == 0 {
-        output.push_str(&reach_text(report, "SIM_SEEDS"));
+        output.push_str(&lines(reach(report, "SIM_SEEDS")));
     }
     output + &verdict_text(report)
 }
@@ -81,67 +82,50 @@ pub(crate) fn unused_faults_text(report: &CampaignReport) -> String {
 }
 
 /// Notes about a campaign that may have passed: checks that never passed, faults that were not tried, and other problems.
-pub(crate) fn notes(report: &CampaignReport) -> String {
-    let mut output = String::new();
-    for violation in report.violations() {
-        let _ = writeln!(output, "{violation}");
+pub(crate) fn notes(report: &CampaignReport) -> Vec<Note> {
+    let mut notes: Vec<Note> = report.violations().iter().map(|it| Detail.note(it.to_string())).collect();
+    notes.extend(report.crash_points.map(|count| match count {
+        0 => Detail.note("no crash point was tried, because no server changed its disk"),
+        _ => {
+            Detail.note(format!("{count} crash points were tried, each in at least {} ways", KINDS.len() + 1))
+        }
+    }));
+    notes.extend_from_slice(&report.notes);
+    if report.failed.is_empty() {
+        notes.extend(report.work.untried());
     }
-    match report.crash_points {
-        None => {}
-        Some(0) => output.push_str("no crash point was tried, because no server changed its disk\n"),
-        Some(count) => {
-            _ = writeln!(
-                output,
-                "{count} crash points were tried, each in at least {} ways",
-                KINDS.len() + 1
-            );
+    notes.extend(report.evidence.iter().flat_map(Evidence::notes));
+    for effect in DiskFailure::ALL.map(DiskFailure::effect) {
+        if report.tally.faults.values().filter_map(|counts| counts.get(&effect)).max() == Some(&0) {
+            notes.push(NotTried.note(format!("`{}`, because no server met it in any run", effect.name())));
         }
     }
-    for note in &report.notes {
-        let _ = writeln!(output, "{note}");
-    }
-    if report.failed.is_empty() {
-        output.push_str(&report.work.untried());
-    }
-    for untried in report.evidence.iter().flat_map(|evidence| &evidence.untried) {
-        let _ = writeln!(output, "not tried: {}", escaped(untried));
-    }
-    let inert = report.inert();
-    for failure in
-        DiskFailure::ALL.into_iter().filter(|it| report.is_compose() && inert.contains(&it.family()))
-    {
-        let _ = writeln!(output, "not tried: `{}`, because no server met it in any run", failure.name());
-    }
-    if let Some(unused) = report.evidence.as_ref().and_then(Evidence::unused_options) {
-        let _ = writeln!(output, "not tried: {}", escaped(&unused));
-    }
-    if let Some(starvation) = report.work.starvation() {
-        let _ = writeln!(output, "warning: {starvation}");
-    }
-    output + &warnings_text(&report.warnings)
+    notes.extend(report.work.starvation().map(|text| Warning.keyed("starved", text)));
+    notes.extend(warnings(&report.warnings));
+    notes
 }
 
-/// Says whether the search was still reaching new features. Empty if the test has none. `setting` makes it longer.
-pub(crate) fn reach_text(report: &CampaignReport, setting: &str) -> String {
+/// Says whether the search was still reaching new features. `None` if the test has none. `setting` makes it longer.
+pub(crate) fn reach(report: &CampaignReport, setting: &str) -> Option<Note> {
     let Reach { features, runs, last_new } = report.reach;
     let what = "checks and sequences of disk calls";
-    match (features, report.reach.is_growing()) {
-        (0, _) => String::new(),
+    Some(Detail.note(match (features, report.reach.is_growing()) {
+        (0, _) => return None,
         (_, true) => {
-            format!("run {last_new} of {runs} still reached new {what}: raise {setting} to find more\n")
+            format!("run {last_new} of {runs} still reached new {what}: raise {setting} to find more")
         }
-        (_, false) if runs == last_new => String::new(),
-        (_, false) => format!("the last {} of {runs} runs reached no new {what}\n", runs - last_new),
-    }
+        (_, false) if runs == last_new => return None,
+        (_, false) => format!("the last {} of {runs} runs reached no new {what}", runs - last_new),
+    }))
+}
+
+pub(crate) fn warnings(by_cause: &BTreeMap<String, String>) -> impl Iterator<Item = Note> {
+    by_cause.iter().map(|(cause, message)| Warning.keyed(cause, message))
 }
 
 /// One line per warning.
-pub(crate) fn warnings_text(warnings: &BTreeMap<String, String>) -> String {
-    let mut output = String::new();
-    for message in warnings.values() {
-        let _ = writeln!(output, "warning: {}", escaped(message));
-    }
-    output
+pub(crate) fn warnings_text(by_cause: &BTreeMap<String, String>) -> String {
+    lines(warnings(by_cause))
 }
 
 const FIRST_START_HEADING: &str = "\nthese failures follow a crash in the first start of a server; \

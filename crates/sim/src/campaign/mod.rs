@@ -33,6 +33,7 @@ use crate::campaign::search::work::WorkSummary;
 use crate::campaign::shrink::Shrunk;
 use crate::campaign::verdict::KnownCause;
 use crate::failure::Failure;
+use crate::failure::note::Note;
 use crate::failure::rank::Rank;
 use crate::kernel::fault_log::FaultFamily;
 use crate::scenario::supervisor::evidence::Evidence;
@@ -129,7 +130,7 @@ pub(crate) struct CampaignReport {
     /// Number of runs in which each family was on.
     pub(crate) on: BTreeMap<FaultFamily, u64>,
     /// Problems that did not affect the runs, such as a regression file that could not be written.
-    pub(crate) notes: Vec<String>,
+    pub(crate) notes: Vec<Note>,
     /// One message per cause of a warning.
     pub(crate) warnings: BTreeMap<String, String>,
     /// The run that differed from its repetition without a snapshot. The search has ended there, and is void.

@@ -32,7 +32,7 @@ impl Exec {
         let plan = variants.default_plan();
         let index = find(plan, &self.service)?;
         let result = Arc::new(OnceLock::new());
-        let warnings = inspect(line, &|test| {
+        inspect(line, &|test| {
             let container = define(variants, test).container(index);
             let (exec, result) = (self.clone(), Arc::clone(&result));
             Inspection {
@@ -45,7 +45,6 @@ impl Exec {
                 }),
             }
         })?;
-        warnings.lines().for_each(print);
         let late = || {
             format!(
                 "the command did not end within {:?} of simulated time, which `x-samestep.timeout` sets",

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::time::Duration;
 
-use super::replay::changes_text;
+use super::replay::changes;
 use crate::campaign::replay_line::saved::Saved;
 use crate::campaign::run_report::request_with_events;
+use crate::failure::note::Note;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::fault_log::incident::Happened;
@@ -30,8 +31,8 @@ pub struct Original {
     pub end: RunEnd,
     /// The power cuts and kills before the failure, each with the name of its node.
     pub crashes: Vec<(Duration, String)>,
-    /// A line for each change of the test since the replay line was saved.
-    pub warnings: String,
+    /// A warning for each change of the test since the replay line was saved.
+    pub warnings: Vec<Note>,
 }
 
 /// The result of a run.
@@ -68,7 +69,7 @@ impl Original {
             instants: instants.map(|event| (event.time.since_start(), event.number + 1)).collect(),
             end: RunEnd::of(&outcome),
             crashes: crashes.collect(),
-            warnings: changes_text(&saved, &outcome),
+            warnings: changes(&saved, &outcome),
             runner,
             members,
             request,

@@ -15,6 +15,7 @@ use crate::campaign::replay_line::{Replay, regressions};
 use crate::campaign::run_report::request_with_events;
 use crate::campaign::run_twice::compare_with_repetitions;
 use crate::failure::escaped;
+use crate::failure::note::{Note, NoteKind, lines};
 use crate::failure::stuck::with_watch;
 use crate::report::{Explanation, FailureDirectory};
 use crate::run::inference::Runner;
@@ -46,7 +47,7 @@ pub fn replay(
         }
         outcome
     });
-    let changes = changes_text(&saved, &outcome);
+    let changes = changes(&saved, &outcome);
     let mut shown = &saved.replay;
     let result = match (outcome.failure(), saved.replay.config) {
         (Some(_), _) => String::new(),
@@ -64,7 +65,6 @@ pub fn replay(
     let report = &outcome.report;
     let explanation = Explanation::new(&outcome, &report.failures);
     let text = [
-        changes,
         format!(
             "seed {}: ended at {} after {} events, hash {:016x}\n",
             report.seed, report.ended_at, report.events, report.hash
@@ -76,12 +76,13 @@ pub fn replay(
     ];
     let mut explained = ExplainedRun {
         text: text.concat(),
+        changes: changes.clone(),
         is_abandoned: outcome.abandoned().is_some(),
         saved: saved_line(shown, &outcome),
         ..ExplainedRun::new(outcome.failure(), format!("{shown}{}", saved.inputs))
     };
     explained.write(
-        &text.concat(),
+        &(lines(changes) + &text.concat()),
         &explanation,
         output,
         &FailureDirectory::for_single_run(output.directory.clone()),
@@ -89,16 +90,12 @@ pub fn replay(
     Ok(explained)
 }
 
-/// Makes the run until its inspection. Returns a warning if the test has changed since, or no text.
-pub fn inspect(
-    line: &str,
-    define: &(dyn Fn(&mut Test) -> Inspection + Sync),
-) -> Result<String, Box<dyn Error>> {
+/// Makes the run until its inspection.
+pub fn inspect(line: &str, define: &(dyn Fn(&mut Test) -> Inspection + Sync)) -> Result<(), Box<dyn Error>> {
     let mut saved = Saved::parse(line)?;
     saved.adapt(|| Members::defined_by(|test| drop(define(test))));
-    let outcome = with_watch(|| Runner::default().run(&|test| Some(define(test)), &saved.replay.request()));
-    // A part of a run has another hash than the whole, and reads other files.
-    Ok(changes_text(&Saved::new(saved.replay, Inputs::default(), "", None), &outcome))
+    with_watch(|| Runner::default().run(&|test| Some(define(test)), &saved.replay.request()));
+    Ok(())
 }
 
 /// Adds the failure to a regression file, unless that has its run.
@@ -133,7 +130,7 @@ pub(super) fn saved_line(replay: &Replay, outcome: &Outcome) -> Option<String> {
     )
 }
 
-pub(super) fn changes_text(saved: &Saved, outcome: &Outcome) -> String {
+pub(super) fn changes(saved: &Saved, outcome: &Outcome) -> Vec<Note> {
     let mut changes = saved.changes(outcome);
     if !outcome.fits(saved.replay.config) {
         changes.insert(
@@ -144,5 +141,5 @@ pub(super) fn changes_text(saved: &Saved, outcome: &Outcome) -> String {
     if outcome.failure().is_some_and(|failure| !escaped(&failure.to_string()).starts_with(&saved.message)) {
         changes.insert(format!("the saved failure was another one: {}", saved.message));
     }
-    changes.iter().flat_map(|change| ["warning: ", change, "\n"]).collect()
+    changes.into_iter().map(|change| NoteKind::Warning.note(change)).collect()
 }

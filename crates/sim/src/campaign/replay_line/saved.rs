@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::inputs::Inputs;
 use super::{Replay, ReplayParseError, parse_line};
-use crate::failure::escaped;
+use crate::failure::{Failure, escaped};
 use crate::random::choice::{Tape, branch_key, is_branched};
 use crate::run::outline::Outline;
 use crate::run::request::Outcome;
@@ -32,6 +32,8 @@ pub(crate) struct Facts {
     pub(crate) faults: usize,
     /// Number of the [other starts](other_starts) that failed in the same way, if they were tried.
     pub(crate) failed_starts: Option<usize>,
+    /// Whether the failure is a difference between two runs. Release 0.1.1 did not record that.
+    diverged: Option<bool>,
     #[serde(flatten)]
     members: Members,
     samestep: String,
@@ -50,6 +52,7 @@ impl Facts {
             hash: format!("{:016x}", report.hash),
             faults: report.fault_count,
             failed_starts: None,
+            diverged: Some(matches!(outcome.failure(), Some(Failure::Divergence(_)))),
             members: summary.map(|it| it.members.clone()).unwrap_or_default(),
             samestep: env!("CARGO_PKG_VERSION").to_owned(),
             cpu: CPU.clone(),
@@ -127,6 +130,12 @@ impl Saved {
             )));
         }
         changes
+    }
+
+    /// Whether the saved failure can be a difference between two runs.
+    pub(crate) fn may_diverge(&self) -> bool {
+        let of_old_line = || self.message.is_empty() || self.message.contains("differ");
+        self.facts.as_ref().and_then(|facts| facts.diverged).unwrap_or_else(of_old_line)
     }
 
     /// Whether a run has this failure, which is known.

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use crate::campaign::replay_line::Replay;
 use crate::campaign::search::GENERATION_FIRST;
 use crate::campaign::search::branches::index;
+use crate::failure::note::{Note, NoteKind};
 use crate::random::choice::{Tape, code_key, last_branch};
 use crate::random::stream::Stream;
 use crate::run::RunReport;
@@ -136,18 +137,15 @@ impl SiteCorpus {
     }
 
     /// One line on the depth of this search, if it has sites or has ended before its first survey.
-    pub(super) fn text(&self) -> String {
+    pub(super) fn note(&self) -> Option<Note> {
         if self.has_executables && self.next_survey == 0 {
-            format!("not tried: races inside executables, which need more than {GENERATION_FIRST} runs\n")
-        } else if !self.has_sites() {
-            String::new()
-        } else {
-            let hit = self.sites.values().filter(|site| site.has_had_fault).count();
-            format!(
-                "threads were stopped at {hit} of the {} instructions that touched shared data\n",
-                self.sites.len()
-            )
+            let text = format!("races inside executables, which need more than {GENERATION_FIRST} runs");
+            return Some(NoteKind::NotTried.note(text));
         }
+        let (hit, all) = (self.sites.values().filter(|site| site.has_had_fault).count(), self.sites.len());
+        let text =
+            format!("threads were stopped at {hit} of the {all} instructions that touched shared data");
+        self.has_sites().then(|| NoteKind::Detail.note(text))
     }
 
     pub(super) fn has_sites(&self) -> bool {

@@ -11,6 +11,7 @@ use crate::campaign::search::Campaign;
 use crate::campaign::shrink::{Limits, Shrunk, shrink_best};
 use crate::campaign::{CAUSES_SHOWN_MAX, FailedRun};
 use crate::failure::limit::is_stop_requested;
+use crate::failure::note::NoteKind;
 use crate::failure::rank::Rank;
 use crate::run::request::Request;
 
@@ -169,7 +170,7 @@ impl Campaign<'_> {
     }
 
     fn note_of_file(&mut self, path: &Path, error: &RegressionsError) {
-        self.report.notes.push(format!("{}: {error}", path.display()));
+        self.report.notes.push(NoteKind::Warning.note(format!("{}: {error}", path.display())));
     }
 }
 

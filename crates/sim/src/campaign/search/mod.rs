@@ -35,6 +35,7 @@ use crate::failure::Failure;
 use crate::failure::diagnostics::WARNINGS_MAX;
 use crate::failure::known::Known;
 use crate::failure::limit::is_stop_requested;
+use crate::failure::note::NoteKind;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
@@ -240,7 +241,7 @@ impl Campaign<'_> {
             self.report.warnings.insert(NOTICED.to_owned(), NOTICED.to_owned());
         }
         if plan.branches && self.report.causes.is_empty() {
-            self.report.work.code_sites = sites.text();
+            self.report.work.code_sites = sites.note();
         }
         for (cause, message) in std::mem::take(&mut sites.warnings) {
             if self.report.warnings.len() < WARNINGS_MAX {
@@ -368,7 +369,7 @@ impl Campaign<'_> {
         self.take_warnings(report.diagnostics.warnings, replay);
         self.report.runs += 1;
         self.report.saved_runs += usize::from(is_saved);
-        self.report.notes.extend(notes);
+        self.report.notes.extend(notes.into_iter().map(|text| NoteKind::Detail.note(text)));
         self.report.checks.absorb(&checks);
         for family in families_on {
             *self.report.on.entry(family).or_default() += 1;

@@ -12,6 +12,7 @@ use crate::campaign::progress::Progress;
 use crate::campaign::replay_line::saved::{Passes, Saved, other_path, other_starts};
 use crate::campaign::replay_line::{Replay, regressions};
 use crate::failure::limit::is_stop_requested;
+use crate::failure::note::NoteKind::SavedFailure;
 use crate::run::request::{Outcome, Request};
 use crate::scenario::cluster::with_causes;
 
@@ -33,9 +34,9 @@ impl Campaign<'_> {
             saved.adapt(|| members.clone());
         }
         let run = |index: usize| {
-            let Saved { replay, message, .. } = &lines[index];
+            let replay = &lines[index].replay;
             // Only a repetition shows a difference between two runs.
-            let is_checked = !is_command || message.is_empty() || message.contains("differ");
+            let is_checked = !is_command || lines[index].may_diverge();
             timed(
                 scenario,
                 &Request { keeps_tape: !is_command, forbids_snapshot: true, ..replay.request() },
@@ -75,12 +76,12 @@ impl Campaign<'_> {
     fn note_changes(&mut self, path: &Path, saved: &Saved, outcome: &Outcome) {
         let (path, seed) = (path.display(), saved.replay.seed);
         if !outcome.fits(saved.replay.config) {
-            self.report.notes.push(format!("{path}: the run of seed {seed} was saved with another test configuration, so it may no longer test its bug"));
+            self.report.notes.push(SavedFailure.note(format!("{path}: the run of seed {seed} was saved with another test configuration, so it may no longer test its bug")));
         }
         let other_path = other_path(&saved.replay, outcome)
             .filter(|_| !outcome.is_compose() && outcome.failure().is_none());
         for change in saved.changes(outcome).into_iter().chain(other_path) {
-            self.report.notes.push(format!("{path}, seed {seed}: {change}"));
+            self.report.notes.push(SavedFailure.note(format!("{path}, seed {seed}: {change}")));
         }
     }
 
@@ -129,7 +130,7 @@ impl Campaign<'_> {
         } else {
             saved.message.chars().take(MESSAGE_LETTERS_MAX).collect()
         };
-        self.report.notes.push(format!("saved failure ({name}): {result}"));
+        self.report.notes.push(SavedFailure.note(format!("saved failure ({name}): {result}")));
     }
 }
 

@@ -5,6 +5,8 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use crate::failure::escaped;
+use crate::failure::note::Note;
+use crate::failure::note::NoteKind::{Detail, NotTried, Warning};
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::progress::{MARKS_MAX, Work};
 use crate::report::{Advice, counted};
@@ -19,8 +21,8 @@ pub(crate) struct WorkSummary {
     histograms: BTreeMap<Measure, BTreeMap<u64, u64>>,
     /// The work of a run without faults, if the test has faults.
     pub(super) baseline: Option<Work>,
-    /// A line on the search for races inside executables, or nothing.
-    pub(super) code_sites: String,
+    /// The extent of the search for races inside executables.
+    pub(super) code_sites: Option<Note>,
     chaos: Option<(ChaosKind, Duration)>,
     /// Whether the test has a swarm or a plan of faults, and whether any run had a fault.
     wants_faults: bool,
@@ -85,30 +87,30 @@ impl WorkSummary {
         self.chaos.is_some() && (self.servers_max > 0 || self.marks().next().is_some())
     }
 
-    /// One line with the work of the median run. Empty if there is nothing to count.
-    pub(crate) fn text(&self) -> String {
+    /// The work of the median run. `None` if there is nothing to count.
+    pub(crate) fn note(&self) -> Option<Note> {
         let mut parts: Vec<String> = self.shown().iter().map(|measure| self.compared(measure)).collect();
         if self.chaos.is_some() && self.servers_max > 0 {
             parts.push(format!("servers up {} % of the time", self.median(&Measure::PercentUp)));
         }
         if parts.is_empty() {
-            return String::new();
+            return None;
         }
         let mut text = format!("work of the median {}run", if self.short.is_some() { "full " } else { "" });
         if let Some((_, duration)) = self.chaos {
             let time = Duration::from_millis(self.median(&Measure::Millis));
             let _ = write!(text, ", in {:.1} s of {duration:?} with faults", time.as_secs_f64());
         }
-        format!("{text}: {}\n", parts.join(", "))
+        Some(Detail.note(format!("{text}: {}", parts.join(", "))))
     }
 
-    /// One line with the numbers of short and full runs. Empty if all are full.
-    pub(crate) fn lengths_text(&self) -> String {
+    /// The numbers of short and full runs. `None` if all are full.
+    pub(crate) fn lengths(&self) -> Option<Note> {
         let short =
             self.lengths.iter().filter_map(|(length, count)| Some(format!("{count} of {:?}", (*length)?)));
         let short = short.collect::<Vec<_>>().join(" and ");
         let full = counted(self.lengths.get(&None).copied().unwrap_or(0), "full run", "full runs");
-        if short.is_empty() { short } else { format!("lengths: {full}, and short runs: {short}\n") }
+        (!short.is_empty()).then(|| Detail.note(format!("lengths: {full}, and short runs: {short}")))
     }
 
     /// Says why the runs did too little work, if they did. The full runs can be few, so the short ones must agree.
@@ -148,40 +150,37 @@ impl WorkSummary {
         Some(format!("the search is starved: {symptom}. To let the system work, {next_step}"))
     }
 
-    /// Lines about the faults that the servers did not meet.
-    pub(crate) fn untried(&self) -> String {
-        let mut text = self.code_sites.clone();
+    /// The faults that the servers did not meet.
+    pub(crate) fn untried(&self) -> Vec<Note> {
+        let mut notes = Vec::from_iter(self.code_sites.clone());
         let setting = Advice::SetDuration.text(self.is_compose);
         if let Some((_, duration)) = self.chaos.filter(|_| self.wants_faults && !self.has_fault) {
-            let _ = writeln!(
-                text,
-                "warning: no fault took effect in any run. Faults and plans of faults end with the clients, or after \
+            notes.push(Warning.note(format!(
+                "no fault took effect in any run. Faults and plans of faults end with the clients, or after \
                  {duration:?}, which {setting} sets"
-            );
+            )));
         }
         if self.chaos.is_none() && self.servers_max > 0 && !self.wants_faults && !self.has_fault {
-            text.push_str("not tried: crashes and other faults; `Test::chaos` adds them\n");
+            notes.push(NotTried.note("crashes and other faults; `Test::chaos` adds them"));
         }
         let Some((kind @ (ChaosKind::Swarm | ChaosKind::Datacenter), duration)) = self.chaos else {
-            return text;
+            return notes;
         };
         if kind == ChaosKind::Swarm && self.servers_max > 1 {
-            let _ = writeln!(
-                text,
-                "not tried: power cuts of a majority or of all servers, rolling restarts, and long partitions, pauses \
+            notes.push(NotTried.note(format!(
+                "power cuts of a majority or of all servers, rolling restarts, and long partitions, pauses \
                  and outages; {} adds them",
                 Advice::UseDatacenter.text(self.is_compose)
-            );
+            )));
         }
         let time = Duration::from_millis(self.median(&Measure::Millis));
         if self.servers_max > 0 && time < duration / 2 {
-            let _ = writeln!(
-                text,
+            notes.push(Detail.note(format!(
                 "the clients of the median run ended after {time:?}, before most faults were due: let them work for all \
                  {duration:?} of chaos, or shorten that with {setting}"
-            );
+            )));
         }
-        text
+        notes
     }
 
     /// The marks of the test. If it has none, the answers and syncs. Leaves out measures that are 0 both in the

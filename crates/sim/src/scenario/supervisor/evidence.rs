@@ -5,6 +5,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::failure::note::{Note, NoteKind};
+
 /// The facts of one run, or of all runs of a search.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Evidence {
@@ -71,14 +73,15 @@ impl Evidence {
         *self.options.entry(text).or_default() |= is_used;
     }
 
-    /// A sentence with the options that no run had, if there are any.
-    pub(crate) fn unused_options(&self) -> Option<String> {
+    /// The faults that the file rules out, and the options that no run had.
+    pub(crate) fn notes(&self) -> Vec<Note> {
         let unused: Vec<&str> =
             self.options.iter().filter(|(_, is_used)| !**is_used).map(|(it, _)| it.as_str()).collect();
         let (shown, rest) = unused.split_at(unused.len().min(OPTIONS_SHOWN_MAX));
         let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
         let advice = "which no run had. Make more runs, or longer ones for many versions";
-        (!shown.is_empty()).then(|| format!("{}{more}, {advice}", shown.join(", ")))
+        let options = (!shown.is_empty()).then(|| format!("{}{more}, {advice}", shown.join(", ")));
+        self.untried.iter().cloned().chain(options).map(|text| NoteKind::NotTried.note(text)).collect()
     }
 
     /// The checks, each with the number of runs in which it succeeded. `assertions` is the number of those that have held.
@@ -125,9 +128,9 @@ impl fmt::Display for Doubt {
             }
             Self::NoDriver => "no driver has ended in any run. If they do not hang, raise `x-samestep.duration`",
             Self::BriefClients => "in each run, the clients ended in the first tenth of the faults",
-Self::Abandoned => "some runs were abandoned, so they have no verdict",
-Self::Stopped => "a signal stopped the search before its end",
-Self::Starved => "the system did almost no work while faults acted. The warning says what to change",
+            Self::Abandoned => "some runs were abandoned, so they have no verdict",
+            Self::Stopped => "a signal stopped the search before its end",
+            Self::Starved => "the system did almost no work while faults acted. The warning says what to change",
         })
     }
 }

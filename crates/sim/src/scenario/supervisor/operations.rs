@@ -31,7 +31,7 @@ impl DiskFailure {
         self.effect().name()
     }
 
-    pub(super) const fn effect(self) -> Effect {
+    pub(crate) const fn effect(self) -> Effect {
         Effect::of(self.family()).expect("each failure of a disk must be counted")
     }
 

@@ -1,0 +1,48 @@
+//! The JSON of a report. Reports of release 0.1.1 have their notes only as sentences, which this module alone reads.
+
+use samestep_sim::command::{Note, NoteKind};
+use serde::{Deserialize, Serialize};
+
+use super::Report;
+
+#[derive(Serialize, Deserialize)]
+struct Stored<R> {
+    #[serde(flatten)]
+    report: R,
+    /// The notes as a terminal shows them.
+    #[serde(default)]
+    notes: Vec<String>,
+}
+
+impl Report {
+    pub(crate) fn to_json(&self) -> String {
+        let stored = Stored { report: self, notes: self.notes.iter().map(Note::to_string).collect() };
+        serde_json::to_string_pretty(&stored).expect("all keys of a report must be strings") + "\n"
+    }
+
+    pub(crate) fn from_json(text: &str) -> serde_json::Result<Self> {
+        let Stored::<Self> { mut report, notes } = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
+        if report.notes.is_empty() {
+            report.notes = notes.iter().flat_map(|line| released_notes(line)).collect();
+        }
+        Ok(report)
+    }
+}
+
+fn released_notes(line: &str) -> Vec<Note> {
+    const UNUSED: &str = ", which no run had";
+    match line.split_once(": ") {
+        Some(("warning", text)) => vec![NoteKind::Warning.note(text)],
+        Some(("not tried", text)) => match text.split_once(UNUSED) {
+            // Another shard may have had some of these values.
+            Some((values, _)) => {
+                values.split(", ").map(|it| NoteKind::NotTried.note([it, UNUSED].concat())).collect()
+            }
+            None => vec![NoteKind::NotTried.note(text)],
+        },
+        _ if line.starts_with("saved failure") || line.contains("sim-regressions/") => {
+            vec![NoteKind::SavedFailure.note(line)]
+        }
+        _ => vec![NoteKind::Detail.note(line)],
+    }
+}
