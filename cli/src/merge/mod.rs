@@ -2,6 +2,8 @@
 
 mod shards;
 mod sum;
+#[cfg(test)]
+mod tests;
 
 use std::fs;
 use std::path::{Component, Path, PathBuf};
@@ -38,6 +40,16 @@ pub(crate) fn run(args: &MergeArgs) -> Result<u8> {
         return Err(problems.join("\n").into());
     }
     note(&format!("merging {}", counted(inputs.len(), "report")));
+    let regressions = args.regressions.clone().unwrap_or_else(|| default_regressions(&inputs));
+    let mut merged = merge(inputs, problems, args.strict);
+    save_regressions(&mut merged, &regressions);
+    print(&merged.text());
+    merged.write(&args.report)?;
+    Ok(merged.exit_code())
+}
+
+/// `problems` has the reasons against a pass that are known so far.
+fn merge(mut inputs: Vec<Input>, mut problems: Vec<String>, is_strict: bool) -> Report {
     problems.extend(shards::check(&mut inputs));
     let mut merged = sum::of(&inputs);
     for (path, mut cause) in sum::causes(&inputs) {
@@ -50,25 +62,24 @@ pub(crate) fn run(args: &MergeArgs) -> Result<u8> {
         more => format!("{first}; and {}", counted(more, "other problem")),
     });
     merged.notes.extend(problems.iter().map(|problem| NoteKind::Warning.note(problem)));
-    save_regressions(&mut merged, &args.regressions.clone().unwrap_or_else(|| default_regressions(&inputs)));
     let reports = || inputs.iter().map(|(_, report)| report);
-    let is_strict = args.strict || reports().flat_map(|it| &it.shard).any(|shard| shard.strict);
+    let is_strict = is_strict || reports().flat_map(|it| &it.shard).any(|shard| shard.strict);
     merged.judge(reports().any(|it| it.verdict == Verdict::Failed), doubt, is_strict);
-    print(&merged.text());
-    merged.write(&args.report)?;
-    Ok(merged.exit_code())
+    merged
 }
 
 fn read(path: &Path) -> Result<Report> {
     const ADVICE: &str = "name the files that `samestep test --report FILE.json` has written";
     let metadata = fs::metadata(path)?;
     if !metadata.is_file() || metadata.len() > BYTES_MAX {
-        return Err(format!("it is no file of at most {} MiB; {ADVICE}", BYTES_MAX >> 20).into());
+        return Err(format!("it is not a file of at most {} MiB; {ADVICE}", BYTES_MAX >> 20).into());
     }
     let text = fs::read_to_string(path)?;
     let report = Report::from_json(&text).map_err(|error| format!("{error}; {ADVICE}"))?;
     match report.version {
-        _ if report.master_seed.is_empty() => Err(format!("it is no report of one search; {ADVICE}").into()),
+        _ if report.master_seed.is_empty() => {
+            Err(format!("it is not a report from `samestep test`; {ADVICE}").into())
+        }
         VERSION => Ok(report),
         other => {
             Err(format!("it has version {other}; use the release of Samestep that has written it").into())

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::path::Path;
 
-use samestep_sim::command::{Note, NoteKind};
+use samestep_sim::command::{Note, NoteKind, key_of_text};
 
 use super::Input;
 use crate::report::{Cause, Report, VERSION, Verdict};
@@ -19,7 +19,7 @@ pub(super) fn of(inputs: &[Input]) -> Report {
         replayer: named.map_or("samestep replay", |it| &it.replayer).to_owned(),
         abandoned: grouped(
             all().flat_map(|it| it.abandoned.clone()),
-            |it| shape(&it.message),
+            |it| key_of_text(&it.message),
             |sum, it| add(&mut sum.runs, it.runs),
         ),
         known: grouped(
@@ -52,7 +52,6 @@ pub(super) fn of(inputs: &[Input]) -> Report {
                 sum.simulated_seconds = sum.simulated_seconds.saturating_add(it.simulated_seconds);
             },
         ),
-        checks: checks(inputs),
         behaviours: behaviours(inputs),
         notes: notes(inputs),
         ..Report::default()
@@ -63,6 +62,7 @@ pub(super) fn of(inputs: &[Input]) -> Report {
         add(&mut sum.failed_runs, report.failed_runs);
         sum.fails_without_faults |= report.fails_without_faults;
         sum.signalled.extend(report.signalled.clone());
+        sum.evidence.absorb(report.evidence.clone());
         sum.combinations = sum.combinations.max(report.combinations);
         for (service, counts) in &report.faults {
             let totals = sum.faults.entry(service.clone()).or_default();
@@ -70,6 +70,11 @@ pub(super) fn of(inputs: &[Input]) -> Report {
                 add(totals.entry(kind.clone()).or_default(), *runs);
             }
         }
+    }
+    sum.notes.extend(sum.evidence.notes());
+    if let Some(combinations) = &mut sum.combinations {
+        // Reports of release 0.1.1 have only the number.
+        combinations.tried = combinations.tried.max(sum.evidence.combinations.len());
     }
     sum
 }
@@ -97,13 +102,13 @@ pub(super) fn causes<'a>(inputs: &[Input<'a>]) -> Vec<(&'a Path, Cause)> {
     let ids: BTreeMap<_, _> = inputs
         .iter()
         .flat_map(|(_, it)| &it.causes)
-        .filter_map(|it| Some((shape(&it.message), it.id.as_ref()?)))
+        .filter_map(|it| Some((key_of_text(&it.message), it.id.as_ref()?)))
         .collect();
     let key = |cause: &Cause| {
         cause
             .id
             .as_ref()
-            .or_else(|| ids.get(&shape(&cause.message)).copied())
+            .or_else(|| ids.get(&key_of_text(&cause.message)).copied())
             .or(cause.known_entry.as_ref())
             .unwrap_or(&cause.message)
             .clone()
@@ -127,21 +132,6 @@ pub(super) fn causes<'a>(inputs: &[Input<'a>]) -> Vec<(&'a Path, Cause)> {
     causes
 }
 
-/// The names of some checks have a count, such as "3 assertions". Of those, the highest stays.
-fn checks(inputs: &[Input]) -> BTreeMap<String, usize> {
-    let all = inputs.iter().flat_map(|(_, report)| report.checks.clone());
-    let key = |(name, _): &(String, usize)| {
-        if name.starts_with("the exit code of") { name.clone() } else { shape(name.trim_end_matches('s')) }
-    };
-    let sums = grouped(all, key, |sum, (name, runs)| {
-        add(&mut sum.1, runs);
-        if (name.len(), &name) > (sum.0.len(), &sum.0) {
-            sum.0 = name;
-        }
-    });
-    sums.into_iter().collect()
-}
-
 /// Reports only count their behaviours, so this is the curve of the leading shard.
 fn behaviours(inputs: &[Input]) -> Vec<[usize; 2]> {
     let all = inputs.iter().flat_map(|(_, report)| &report.behaviours);
@@ -154,7 +144,11 @@ fn behaviours(inputs: &[Input]) -> Vec<[usize; 2]> {
 /// Each fact once. A fault is untried only if no shard has tried it, and the statistics of one shard do not describe all.
 fn notes(inputs: &[Input]) -> Vec<Note> {
     let searched = inputs.iter().filter(|(_, report)| report.runs > 0).count();
-    let all = inputs.iter().flat_map(|(_, report)| report.notes.clone()).map(|note| (note, 1));
+    let all = inputs.iter().flat_map(|(_, report)| {
+        // The sum of the evidence gives these again.
+        let derived = report.evidence.notes();
+        report.notes.iter().filter(move |note| !derived.contains(note)).map(|note| (note.clone(), 1))
+    });
     let notes = grouped(all, |(note, _)| (note.kind, note.key.clone()), |(_, shards), _| *shards += 1);
     let is_kept = |(note, shards): &(Note, usize)| match note.kind {
         NoteKind::Warning | NoteKind::SavedFailure | NoteKind::NotChecked => true,
@@ -177,10 +171,6 @@ fn grouped<T, K: Ord>(
         }
     }
     groups.into_values().collect()
-}
-
-fn shape(text: &str) -> String {
-    text.replace(char::is_numeric, "")
 }
 
 /// A file can have any number.

@@ -25,10 +25,14 @@ impl Report {
                 .into_iter()
                 .map(|(text, it)| Known { text, runs: it.runs, message: it.example })
                 .collect(),
-            checks: findings.checked.into_iter().collect(),
             properties: findings.properties.into_iter().map(property).collect(),
             signalled,
-            combinations: tally.combinations().map(|(tried, total)| Combinations { tried, total }),
+            combinations: Some(Combinations {
+                tried: findings.evidence.combinations.len(),
+                total: tally.combinations_max,
+            })
+            .filter(|it| it.total > 1),
+            evidence: findings.evidence,
             faults: faults.collect(),
             strategies: strategies(&tally),
             behaviours: tally

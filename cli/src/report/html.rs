@@ -30,8 +30,8 @@ impl Report {
             .properties
             .iter()
             .map(|it| vec![it.name.clone(), it.kind.clone(), format!("{:?}", it.status).to_lowercase()]);
-        let checks = self.checks.iter().map(|(name, runs)| {
-            vec![name.clone(), "check".to_owned(), format!("succeeded in {}", counted(*runs, "run"))]
+        let checks = self.evidence.checks().into_iter().map(|(name, runs)| {
+            vec![name, "check".to_owned(), format!("succeeded in {}", counted(runs, "run"))]
         });
         let head = ["", "kind", "result"].map(str::to_owned).to_vec();
         let notes: Vec<String> =

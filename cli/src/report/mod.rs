@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use samestep_sim::command::{self, Abandoned, DiskFailure, Effect, Note, NoteKind};
+use samestep_sim::command::{self, Abandoned, DiskFailure, Effect, Evidence, Note, NoteKind};
 use serde::{Deserialize, Serialize};
 
 use crate::Result;
@@ -38,8 +38,7 @@ pub(crate) struct Report {
     pub(crate) causes: Vec<Cause>,
     pub(crate) abandoned: Vec<Abandoned>,
     pub(crate) known: Vec<Known>,
-    /// For each check, the number of runs in which it succeeded.
-    pub(crate) checks: BTreeMap<String, usize>,
+    pub(crate) evidence: Evidence,
     pub(crate) properties: Vec<Property>,
     /// The servers that died before any fault, each with its signal.
     pub(crate) signalled: BTreeMap<String, i32>,
@@ -150,8 +149,8 @@ pub(crate) enum Status {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Combinations {
-    tried: usize,
-    total: usize,
+    pub(crate) tried: usize,
+    pub(crate) total: usize,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -252,13 +251,12 @@ impl Report {
                 if let Some(crash) = &self.crash {
                     return ("PASSED", format!("{runs}. In each, {}", crash.rule));
                 }
-                let most = self.checks.values().copied().max().unwrap_or(0);
+                let mut checks = self.evidence.checks();
+                checks.retain(|(_, runs)| *runs > 0);
+                let most = checks.iter().map(|(_, runs)| *runs).max().unwrap_or(0);
                 let runs = if most < self.runs { format!("{most} of {runs}") } else { runs };
-                let mut checks: Vec<_> = self.checks.iter().filter(|(_, runs)| **runs > 0).collect();
-                // The number of assertions comes last.
-                checks.sort_by_key(|(name, _)| name.starts_with(char::is_numeric));
-                let name = |(name, runs): (&String, &usize)| {
-                    if *runs < most { format!("{name} (in {runs})") } else { name.clone() }
+                let name = |(name, runs): (String, usize)| {
+                    if runs < most { format!("{name} (in {runs})") } else { name }
                 };
                 let saved = match self.saved_runs {
                     0 => String::new(),
@@ -285,7 +283,8 @@ impl Report {
                 _ => format!("the assertion {name:?} never held in any run"),
             }));
         }
-        for (name, _) in self.checks.iter().filter(|(_, runs)| **runs == 0 && self.verdict != Verdict::Failed)
+        for (name, _) in
+            self.evidence.checks().iter().filter(|(_, runs)| *runs == 0 && self.verdict != Verdict::Failed)
         {
             notes.push(NoteKind::NotChecked.note(format!("{name}, because of a known failure in each run")));
         }

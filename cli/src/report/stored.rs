@@ -1,5 +1,7 @@
 //! The JSON of a report. Reports of release 0.1.1 have their notes only as sentences, which this module alone reads.
 
+use std::collections::BTreeMap;
+
 use samestep_sim::command::{Note, NoteKind};
 use serde::{Deserialize, Serialize};
 
@@ -12,18 +14,29 @@ struct Stored<R> {
     /// The notes as a terminal shows them.
     #[serde(default)]
     notes: Vec<String>,
+    /// For each check, the number of runs in which it succeeded.
+    #[serde(default)]
+    checks: BTreeMap<String, usize>,
 }
 
 impl Report {
     pub(crate) fn to_json(&self) -> String {
-        let stored = Stored { report: self, notes: self.notes.iter().map(Note::to_string).collect() };
+        let stored = Stored {
+            report: self,
+            checks: self.evidence.checks().into_iter().collect(),
+            notes: self.notes.iter().map(Note::to_string).collect(),
+        };
         serde_json::to_string_pretty(&stored).expect("all keys of a report must be strings") + "\n"
     }
 
     pub(crate) fn from_json(text: &str) -> serde_json::Result<Self> {
-        let Stored::<Self> { mut report, notes } = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
+        let Stored::<Self> { mut report, notes, checks } =
+            serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
         if report.notes.is_empty() {
             report.notes = notes.iter().flat_map(|line| released_notes(line)).collect();
+        }
+        if report.evidence.checks().is_empty() {
+            report.evidence.checks = checks;
         }
         Ok(report)
     }

@@ -46,6 +46,10 @@ fn released_shards_merge_and_their_failure_replays() {
     project.expect("merge 1.json 2.json --report r.json", 1, "FAILED: 1 of 6 runs");
     let report: Value = serde_json::from_str(&project.read("r.json")).unwrap();
     assert_eq!(report["faults"]["db1"]["crash"], 4);
+    let notes = report["notes"].to_string();
+    let kept =
+        ["db1 exited", "db2 exited", "SIZE=2", "SIZE=4", "SIZE=1", "SIZE=3"].map(|it| notes.contains(it));
+    assert_eq!(kept, [true, true, true, true, false, false], "{notes}");
     project.expect(&format!("replay {}", report["causes"][0]["replay"]), 1, "the order is too large");
 }
 

@@ -141,6 +141,7 @@ pub mod command {
     pub use crate::campaign::search::tally::{StrategyTally, Tally};
     pub use crate::campaign::verdict::{KnownCause, Property, PropertyStatus, Verdict};
     pub use crate::disk::{ImageEntry, ImageKind, Loss};
+    pub use crate::failure::cause::key_of_text;
     pub use crate::failure::limit::stop_when;
     pub use crate::failure::note::{Note, NoteKind};
     pub use crate::kernel::fault_log::effects::Effect;
@@ -150,7 +151,7 @@ pub mod command {
     pub use crate::run::listener::{Listener, LogLine};
     pub use crate::scenario::date::Date;
     pub use crate::scenario::services::{Defect, Service};
-    pub use crate::scenario::supervisor::evidence::Doubt;
+    pub use crate::scenario::supervisor::evidence::{Doubt, Evidence};
     pub use crate::scenario::supervisor::operations::DiskFailure;
     pub use crate::scenario::supervisor::process::{HealthCheck, Policy, Restart, Role};
     pub use crate::scenario::supervisor::rules::Stage;

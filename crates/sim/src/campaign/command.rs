@@ -43,7 +43,7 @@ use crate::run::listener::Listener;
 use crate::run::request::{Outcome, Request, Scenario};
 use crate::scenario::Test;
 use crate::scenario::cluster::with_causes;
-use crate::scenario::supervisor::evidence::Doubt;
+use crate::scenario::supervisor::evidence::{Doubt, Evidence};
 use guard::{Abandoned, Guard};
 use pool::Pool;
 use worker::Snapshots;
@@ -107,8 +107,8 @@ pub struct Findings {
     pub abandoned: Vec<Abandoned>,
     /// The known ones, by their texts.
     pub known: BTreeMap<String, KnownCause>,
-    /// The checks, each with the number of runs in which it succeeded.
-    pub checked: Vec<(String, usize)>,
+    /// The checks that succeeded, and the settings that runs had.
+    pub evidence: Evidence,
     /// The servers that died by a signal before any fault, each with its number.
     pub signalled: BTreeMap<String, i32>,
     /// The assertions that programs have declared or executed, and the test commands.
@@ -357,8 +357,7 @@ impl Findings {
             causes: Vec::new(),
             abandoned: Vec::new(),
             known: report.known.clone(),
-
-            checked: report.checked(),
+            evidence: report.whole_evidence().unwrap_or_default(),
             properties: report.properties(),
             notes: Vec::new(),
             configuration: 0,
@@ -381,7 +380,7 @@ pub fn up(
         None if outcome
             .summary
             .as_ref()
-            .is_some_and(|it| it.evidence.doubt(0, false) == Some(Doubt::CutShort)) =>
+            .is_some_and(|it| it.evidence.doubt(false) == Some(Doubt::CutShort)) =>
         {
             Verdict::Inconclusive(Doubt::CutShort)
         }

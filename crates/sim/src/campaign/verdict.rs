@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use crate::assertions::SiteKind;
 use crate::campaign::CampaignReport;
 use crate::failure::escaped;
-use crate::scenario::supervisor::evidence::Doubt;
+use crate::scenario::supervisor::evidence::{Doubt, Evidence};
 
 /// The result of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,13 +58,12 @@ impl CampaignReport {
             return Verdict::Failed;
         }
         let is_starved = self.work.starvation().is_some();
-        let doubt = self.evidence.as_ref().and_then(|it| it.doubt(self.assertion_count(), is_starved));
+        let doubt = self.whole_evidence().and_then(|it| it.doubt(is_starved));
         doubt.map_or(Verdict::Passed, Verdict::Inconclusive)
     }
 
-    /// The checks, each with the number of runs in which it succeeded.
-    pub(crate) fn checked(&self) -> Vec<(String, usize)> {
-        self.evidence.iter().flat_map(|evidence| evidence.checks(self.assertion_count())).collect()
+    pub(crate) fn whole_evidence(&self) -> Option<Evidence> {
+        self.evidence.clone().map(|evidence| Evidence { assertions: self.assertion_count(), ..evidence })
     }
 
     pub(crate) fn properties(&self) -> Vec<Property> {
@@ -103,7 +102,6 @@ impl CampaignReport {
         text
     }
 
-    /// Number of the assertions that could have failed a run, and have held.
     fn assertion_count(&self) -> usize {
         let seen = self.checks.seen().filter_map(|(site, tally)| Some((site.kind(), &tally?.stats)));
         seen.filter(|(kind, counts)| {

@@ -16,7 +16,7 @@ pub(crate) fn cause_of(failure: &Failure) -> String {
 }
 
 /// The part of an error message that is equal for two failures of the same bug.
-pub(crate) fn key_of_text(message: &str) -> String {
+pub fn key_of_text(message: &str) -> String {
     panic_location(message).map_or_else(|| without_values(message), str::to_owned)
 }
 

@@ -1,6 +1,6 @@
 //! Counts the runs of a search by their strategies, and by the faults that have acted.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::kernel::fault_log::effects::Effect;
@@ -15,8 +15,8 @@ pub struct Tally {
     pub faults: BTreeMap<String, BTreeMap<Effect, usize>>,
     /// Each run that reached new checks or sequences of disk calls: its number, and their total so far.
     pub behaviours: Vec<[usize; 2]>,
-    combinations: BTreeSet<Vec<bool>>,
-    combinations_max: usize,
+    /// Number of all combinations of varied values.
+    pub combinations_max: usize,
 }
 
 /// The runs of one strategy.
@@ -33,11 +33,6 @@ pub struct StrategyTally {
 }
 
 impl Tally {
-    /// The number of combinations of varied values that runs had, and the number of all. `None` if nothing varies.
-    pub fn combinations(&self) -> Option<(usize, usize)> {
-        (self.combinations_max > 1).then_some((self.combinations.len(), self.combinations_max))
-    }
-
     pub(super) fn note_behaviours(&mut self, run: usize, total: usize) {
         if total > self.behaviours.last().map_or(0, |[_, before]| *before) {
             self.behaviours.push([run, total]);
@@ -51,7 +46,6 @@ impl Tally {
         strategy.events += outcome.report.events;
         strategy.time = strategy.time.saturating_add(outcome.simulated_time());
         self.combinations_max = outcome.parts.settings.iter().product();
-        self.combinations.extend(outcome.summary.as_ref().map(|summary| summary.combination.clone()));
         for (service, effects) in outcome.summary.iter().flat_map(|summary| &summary.effects) {
             let counts = self.faults.entry(service.clone()).or_default();
             for (effect, has_acted) in effects {

@@ -7,14 +7,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::failure::note::{Note, NoteKind};
 
-/// The facts of one run, or of all runs of a search.
+/// The facts of one run, or of all runs of a search. Reports of shards store them, so the fields keep their names.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Evidence {
+#[serde(default)]
+pub struct Evidence {
     pub(crate) runs: usize,
     /// The runs that lasted until their clients and commands had ended.
     pub(crate) whole_runs: usize,
     /// The checks beside assertions and commands, each with the number of runs in which it succeeded.
-    pub(crate) checks: BTreeMap<String, usize>,
+    pub checks: BTreeMap<String, usize>,
+    /// Number of the assertions that could have failed a run, and have held.
+    pub(crate) assertions: usize,
     /// Number of runs in which a test command succeeded.
     pub(crate) command_runs: usize,
     /// All test commands.
@@ -27,6 +30,8 @@ pub(crate) struct Evidence {
     pub(crate) untried: BTreeSet<String>,
     /// The values of `vary` and the versions of `upgrade`, each with whether a run had it.
     pub(crate) options: BTreeMap<String, bool>,
+    /// The combinations of `vary` that runs had, each with the indices of its values among those of all variables.
+    pub combinations: BTreeSet<Vec<usize>>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -51,12 +56,16 @@ pub enum Doubt {
 }
 
 impl Evidence {
-    pub(crate) fn absorb(&mut self, other: Self) {
-        self.runs += other.runs;
-        self.whole_runs += other.whole_runs;
-        self.command_runs += other.command_runs;
+    /// Adds a run or a shard.
+    pub fn absorb(&mut self, other: Self) {
+        let add = |sum: &mut usize, count| *sum = sum.saturating_add(count);
+        add(&mut self.runs, other.runs);
+        add(&mut self.whole_runs, other.whole_runs);
+        add(&mut self.command_runs, other.command_runs);
+        self.assertions = self.assertions.max(other.assertions);
+        self.combinations.extend(other.combinations);
         for (name, runs) in other.checks {
-            *self.checks.entry(name).or_default() += runs;
+            add(self.checks.entry(name).or_default(), runs);
         }
         for (name, seen) in other.commands {
             let all = self.commands.entry(name).or_insert(seen);
@@ -74,7 +83,7 @@ impl Evidence {
     }
 
     /// The faults that the file rules out, and the options that no run had.
-    pub(crate) fn notes(&self) -> Vec<Note> {
+    pub fn notes(&self) -> Vec<Note> {
         let unused: Vec<&str> =
             self.options.iter().filter(|(_, is_used)| !**is_used).map(|(it, _)| it.as_str()).collect();
         let (shown, rest) = unused.split_at(unused.len().min(OPTIONS_SHOWN_MAX));
@@ -84,8 +93,9 @@ impl Evidence {
         self.untried.iter().cloned().chain(options).map(|text| NoteKind::NotTried.note(text)).collect()
     }
 
-    /// The checks, each with the number of runs in which it succeeded. `assertions` is the number of those that have held.
-    pub(crate) fn checks(&self, assertions: usize) -> Vec<(String, usize)> {
+    /// The checks, each with the number of runs in which it succeeded.
+    pub fn checks(&self) -> Vec<(String, usize)> {
+        let assertions = self.assertions;
         let mut checks: Vec<_> = self.checks.clone().into_iter().collect();
         let commands = self.commands.values().filter(|it| it.has_succeeded).count();
         if self.commands.values().any(|it| it.has_ended) {
@@ -96,9 +106,9 @@ impl Evidence {
         checks
     }
 
-    pub(crate) fn doubt(&self, assertions: usize, is_starved: bool) -> Option<Doubt> {
+    pub(crate) fn doubt(&self, is_starved: bool) -> Option<Doubt> {
         let drivers = || self.commands.values().filter(|it| it.is_driver);
-        let checked_runs = self.checks(assertions).into_iter().map(|(_, runs)| runs).max();
+        let checked_runs = self.checks().into_iter().map(|(_, runs)| runs).max();
         if checked_runs.unwrap_or(self.runs).min(self.whole_runs) * 10 < self.runs {
             Some(Doubt::CutShort)
         } else if checked_runs.is_none() {

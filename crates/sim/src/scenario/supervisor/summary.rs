@@ -29,8 +29,6 @@ pub(crate) struct Summary {
     pub(crate) clients_end: Option<Duration>,
     /// Whether the run is void, because it needs the uptimes of the run without faults.
     pub(crate) needs_reference: bool,
-    /// For each value of each varied variable, whether this run has it.
-    pub(crate) combination: Vec<bool>,
     pub(crate) members: Members,
     pub(crate) images: BTreeMap<String, String>,
 }
@@ -69,7 +67,9 @@ impl Supervisor {
     pub(crate) fn summary(&self, core: &WorldState, has_other_checks: bool) -> Summary {
         let inner = self.0.borrow();
         let mut evidence = inner.evidence();
-        evidence.options.extend(inner.settings.values.iter().cloned());
+        let values = &inner.settings.values;
+        evidence.options.extend(values.iter().cloned());
+        evidence.combinations.insert((0..values.len()).filter(|index| values[*index].1).collect());
         for process in &inner.rules.processes {
             for (index, version) in process.policy.upgrades.iter().enumerate() {
                 evidence.note_option(format!("the upgrade to {version}"), index < process.version);
@@ -100,7 +100,6 @@ impl Supervisor {
             needs_reference: inner.needs_reference,
             members: inner.members.clone(),
             images: inner.settings.images.clone(),
-            combination: inner.settings.values.iter().map(|(_, is_used)| *is_used).collect(),
         }
     }
 }
