@@ -7,7 +7,9 @@
 mod file;
 // Unpacks images.
 mod image;
-// Combines both into containers, once per search.
+// Finds the errors of a program in its output.
+mod output;
+// Combines files and images into containers, once per search.
 mod plan;
 // Runs the containers, once per seed.
 mod run;
@@ -25,6 +27,8 @@ use samestep_sim::command::Snapshots;
 
 #[doc(hidden)]
 pub use crate::file::Selection;
+#[doc(hidden)]
+pub use crate::output::error_in;
 use crate::plan::{Plan, Variants};
 #[doc(hidden)]
 pub use crate::run::inspect::{Exec, Exported, Replay};

@@ -68,28 +68,22 @@ impl<'a> Judge<'a> {
 }
 
 pub(super) fn verdict(check: &Run) -> Verdict {
-    (check.exit_code != Some(0)).then(|| format!("{} {}", check.ending(), without_values(&error_line(check))))
+    (check.exit_code != Some(0)).then(|| format!("{} {}", check.ending(), error(check).0))
 }
 
-/// The line that most likely has the reason for a failure. Some runtimes print a stack or advice after it.
+/// The line that most likely has the reason for a failure.
 pub(super) fn error_line(check: &Run) -> String {
-    let lines = check.last_lines();
-    let is_error = |line: &&String| {
-        !line.starts_with(' ') && ["error", "fatal"].iter().any(|word| line.to_lowercase().contains(word))
-    };
-    lines.iter().rfind(is_error).or(lines.last()).map(|line| line.trim().to_owned()).unwrap_or_default()
+    error(check).1
+}
+
+fn error(check: &Run) -> (String, String) {
+    samestep_compose::error_in(check.output.each_ref().map(|it| &it[..]), [&[]; 2]).unwrap_or_default()
 }
 
 fn seen_part(moment: Moment, footprint: &Footprint) -> Moment {
     let output = [0, 1]
         .map(|index| if footprint.contains(OUTPUTS[index].as_ref()) { moment.output[index] } else { 0 });
     Moment { output, ..moment }
-}
-
-/// Leaves out the words with digits, such as offsets and hashes.
-fn without_values(line: &str) -> String {
-    let words = line.split(|letter: char| letter.is_whitespace() || letter.is_control());
-    words.filter(|word| !word.is_empty() && !word.contains(char::is_numeric)).collect::<Vec<_>>().join(" ")
 }
 
 const FOOTPRINTS_MAX: usize = 32;

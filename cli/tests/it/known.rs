@@ -26,7 +26,7 @@ fn the_printed_entry_makes_a_cause_known() {
 }
 
 #[test]
-fn each_failed_test_is_a_cause_and_an_old_entry_still_matches() {
+fn each_failed_test_is_a_cause_and_a_closing_line_excuses_none() {
     let compose = "services: {b: {command: sleep 1}, c: {command: /main, volumes: [./main:/main]}}
 x-samestep:\n  clients: [b, c]\n  faults: none\n";
     let project = require!(Project::new(compose));
@@ -46,11 +46,45 @@ x-samestep:\n  clients: [b, c]\n  faults: none\n";
     fail("1 3");
     project.expect("test --runs 1 --shrink 0", 1, "x c exited with code 1: FAILED t.py::test_3");
     project.write("compose.yaml", &format!("{compose}  known: ['c exited with code 1: .. failed in']"));
-    project.expect("test --runs 1", 0, "PASSED");
+    project.expect("test --runs 1 --shrink 0", 1, "excuses nothing");
     for script in ["exit 1", "echo AssertionError >&2; exit 1"] {
         project.script("main", script);
         assert!(!project.expect("test --runs 1 --shrink 0", 1, "FAILED").contains("To accept"));
     }
+}
+
+#[test]
+fn an_exact_entry_still_matches_the_last_error_of_a_test_in_go() {
+    let project = require!(Project::new(
+        "services: {b: {command: sleep 1}, c: {command: /main, volumes: [./main:/main]}}
+x-samestep: {clients: [b, c], faults: none, known: ['= c exited with code 1: FAILED A - no sum']}"
+    ));
+    project.script(
+        "main",
+        r"printf -- '--- FAIL: A (0s)\n    a.go:5: lost\n    a.go:9: no sum\nFAIL\n'; exit 1",
+    );
+    project.expect("test --runs 1", 0, "x c exited with code 1: FAILED A - lost");
+}
+
+#[test]
+fn a_line_of_the_run_without_faults_is_no_cause_in_a_search_or_a_replay() {
+    let project = require!(Project::new(
+        "services: {c: {command: /main $SIZE, volumes: [./main:/main]}}
+x-samestep: {clients: [c], faults: none, vary: {SIZE: [1, 2]}}"
+    ));
+    project.script("main", "trap 'echo cleaning up' EXIT; test $1 = 1 || { echo an order is lost; exit 1; }");
+    for command in ["test --runs 2 --shrink 0", "replay sim-failures/1", "replay sim-failures/1 --strace c"] {
+        project.expect(command, 1, "c exited with code 1: an order is lost");
+    }
+}
+
+#[test]
+fn an_empty_history_gets_no_entry() {
+    let project = require!(Project::new(
+        "services: {c: {command: sleep 1}}\nx-samestep: {clients: [c], checker: queue}"
+    ));
+    project.expect("test --runs 1 --shrink 0 --report r.json", 1, "the history is empty");
+    assert!(project.read("r.json").contains(r#""known_entry": null"#));
 }
 
 #[test]

@@ -153,6 +153,7 @@ pub mod command {
     pub use crate::scenario::services::{Defect, Service};
     pub use crate::scenario::supervisor::evidence::{Doubt, Evidence};
     pub use crate::scenario::supervisor::operations::DiskFailure;
+    pub use crate::scenario::supervisor::output::{Complaint, OutputReader, UsualOutput};
     pub use crate::scenario::supervisor::process::{HealthCheck, Policy, Restart, Role};
     pub use crate::scenario::supervisor::rules::Stage;
     pub use crate::scenario::supervisor::violation::{Exit, Status};

@@ -199,7 +199,7 @@ impl Container {
         if let Some(grace) = plan.service.stop_grace_period {
             program = program.grace(grace);
         }
-        let running = Running::start(&self.system.supervisor, self.index);
+        let running = Running::start(&self.system.supervisor, self.index, plan.role == Role::Server);
         state.is_running.set(true);
         let _mark = RunningMark(state);
         let hooks = async {

@@ -7,12 +7,14 @@ use std::process::Output;
 use samestep_guest::{Program, RunError};
 use samestep_sim::command::{Exit, Status, Supervisor};
 
+use crate::output;
+
 pub(super) fn of_program(result: Result<(), RunError>) -> Exit {
     match result {
-        Ok(()) => Exit::new(Status::Code(0), ""),
-        Err(RunError::Exited { code, errors }) => Exit::new(Status::Code(code), &errors),
-        Err(RunError::Signal { signal, errors }) => Exit::new(Status::Signal(signal), &errors),
-        Err(RunError::Killed { grace, .. }) => Exit::new(Status::TimedOut(grace), ""),
+        Ok(()) => output::exit(Status::Code(0), ""),
+        Err(RunError::Exited { code, errors }) => output::exit(Status::Code(code), &errors),
+        Err(RunError::Signal { signal, errors }) => output::exit(Status::Signal(signal), &errors),
+        Err(RunError::Killed { grace, .. }) => output::exit(Status::TimedOut(grace), ""),
         Err(other) => broken(other.to_string()),
     }
 }
@@ -24,11 +26,11 @@ pub(super) fn of_command(result: Result<Output, RunError>) -> Exit {
     };
     let signal = || Status::Signal(status.signal().unwrap_or(0));
     let status = status.code().map_or_else(signal, |code| Status::Code(code.to_le_bytes()[0]));
-    Exit::new(status, &String::from_utf8_lossy(if stderr.is_empty() { &stdout } else { &stderr }))
+    output::exit(status, &String::from_utf8_lossy(if stderr.is_empty() { &stdout } else { &stderr }))
 }
 
 pub(super) fn broken(reason: String) -> Exit {
-    Exit::new(Status::Broken(reason), "")
+    output::exit(Status::Broken(reason), "")
 }
 
 /// One start of a service's program, or one command. It counts as running until this is dropped, as in a crash.
@@ -44,13 +46,13 @@ struct OutputStream {
 }
 
 impl Running {
-    pub(super) fn start(supervisor: &Supervisor, index: usize) -> Self {
-        supervisor.handle_start(index);
+    pub(super) fn start(supervisor: &Supervisor, index: usize, is_server: bool) -> Self {
+        supervisor.handle_start(index, Box::new(output::Output::new(is_server)));
         Self { supervisor: supervisor.clone(), index }
     }
 
     pub(super) fn start_command(supervisor: &Supervisor, name: String) -> Self {
-        Self::start(supervisor, supervisor.add_command(name))
+        Self::start(supervisor, supervisor.add_command(name), false)
     }
 
     /// Passes on the output of `program`. If that never ends, its last error is the cause.

@@ -64,7 +64,8 @@ impl Container {
             let text = format!("the `healthcheck` of {} cannot be run", self.plan().name);
             self.system.conductor().providers().warn(&text, &text);
         }
-        let result = result.map_or_else(|| Exit::new(Status::TimedOut(health.timeout), ""), exit::of_command);
+        let result =
+            result.map_or_else(|| Exit::new(Status::TimedOut(health.timeout), None), exit::of_command);
         let is_healthy = result.is_success();
         self.system.supervisor.handle_health(self.index, result, last_attempt.filter(|_| !is_healthy));
         if is_healthy {

@@ -292,9 +292,9 @@ impl Findings {
         directory: &FailureDirectory,
     ) -> Self {
         let unused_faults = unused_faults_text(report);
-        let mut failures_by_cause: BTreeMap<&String, Vec<&Failure>> = BTreeMap::new();
+        let mut failures_by_cause: BTreeMap<&String, Vec<String>> = BTreeMap::new();
         for run in &report.failed {
-            failures_by_cause.entry(&run.cause).or_default().push(&run.failures[0]);
+            failures_by_cause.entry(&run.cause).or_default().push(run.label.headline_of(&run.failures[0]));
         }
         let cause = |(index, run): (usize, &FailedRun)| {
             let failures = run.shrunk.as_ref().map_or(&run.failures, |shrunk| &shrunk.failures);
@@ -309,7 +309,8 @@ impl Findings {
                     explained.write(&(parts.whole() + &unused_faults), explanation, output, directory);
                 });
             }
-            let known_entry = entry_for(&run.failures[0], &run.cause, &failures_by_cause[&run.cause]);
+            let known_entry =
+                entry_for(&run.failures[0], &run.label, &run.cause, &failures_by_cause[&run.cause]);
             Cause {
                 known_entry,
                 faults: run.facts.as_ref().map_or(0, |facts| facts.faults),
@@ -324,7 +325,7 @@ impl Findings {
         {
             let run = ExplainedRun::new(Some(&test.failure), test.replay.to_string());
             causes.push(Cause {
-                known_entry: entry_for(&test.failure, cause, &[]),
+                known_entry: entry_for(&test.failure, &test.label, cause, &[]),
                 ..Cause::new(run, cause, report)
             });
         }

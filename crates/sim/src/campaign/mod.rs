@@ -35,6 +35,7 @@ use crate::campaign::verdict::KnownCause;
 use crate::failure::Failure;
 use crate::failure::note::Note;
 use crate::failure::rank::Rank;
+use crate::failure::record::Label;
 use crate::kernel::fault_log::FaultFamily;
 use crate::scenario::supervisor::evidence::Evidence;
 
@@ -142,6 +143,7 @@ pub(crate) struct OtherTest {
     runs: usize,
     /// The failure and the line of the first.
     failure: Failure,
+    label: Label,
     replay: Replay,
 }
 
@@ -162,6 +164,7 @@ pub(crate) struct SeedReport {
 pub(crate) struct FailedRun {
     pub(crate) seed: u64,
     pub(crate) failures: Vec<Failure>,
+    label: Label,
     /// The shrunk run that fails in the same way. Only the first run of each cause is shrunk.
     pub(crate) shrunk: Option<Shrunk>,
     /// The line that reproduces the failure: the shrunk run if there is one, otherwise the whole run.

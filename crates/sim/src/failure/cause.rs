@@ -33,22 +33,25 @@ fn without_values(message: &str) -> String {
     let line = unstructured(message.lines().next().unwrap_or_default());
     let mut words = Vec::new();
     let mut depth = 0_u32;
-    let mut is_quoted = false;
+    let mut quote = None;
     let mut is_escaped = false;
     for phrase in line.split_inclusive(|it: char| !it.is_alphanumeric() && it != ' ') {
         let plain: Vec<&str> = phrase
             .split(|it: char| !it.is_alphanumeric())
             .filter(|word| !word.is_empty() && !word.contains(char::is_numeric))
             .collect();
-        if plain.len() > 1 || (depth == 0 && !is_quoted) {
+        if plain.len() > 1 || (depth == 0 && quote.is_none()) {
             words.extend(plain);
         }
         let follows_backslash = std::mem::take(&mut is_escaped) && phrase.len() == 1;
         match phrase.chars().next_back() {
             _ if follows_backslash => {}
-            Some('"') => is_quoted = !is_quoted,
-            Some('\\') => is_escaped = is_quoted,
-            _ if is_quoted => {}
+            last if last == quote => quote = None,
+            Some('\\') => is_escaped = quote.is_some(),
+            _ if quote.is_some() => {}
+            Some('"') => quote = Some('"'),
+            // An apostrophe follows a word. Python's bytes have a prefix.
+            Some('\'') if matches!(phrase.rsplit(' ').next(), Some("'" | "b'")) => quote = Some('\''),
             Some('(' | '[' | '{') => depth += 1,
             Some(')' | ']' | '}') => depth = depth.saturating_sub(1),
             _ => {}
@@ -60,10 +63,6 @@ fn without_values(message: &str) -> String {
 
 /// The cause of every difference between two runs.
 pub(crate) const DIVERGENCE: &str = "divergence";
-/// The beginning of the cause of one test of a suite.
-pub(crate) const TEST: &str = "test ";
-/// The end of a cause whose program has named none. Many bugs can share it.
-pub(crate) const NAMELESS: &str = " (nameless)";
 const WORDS_MAX: usize = 32;
 
 #[cfg(test)]
@@ -76,6 +75,9 @@ mod tests {
             ("shop-0: key 7 is lost", "shop-2: key 0x1f is lost", true),
             (r#"got "a\"b", not [x, (y)]"#, r#"got "c", not []"#, true),
             ("key 7 is lost", "key 7 is doubled", false),
+            ("can't find 'abc' or b'x'", "can't find 'xyz' or b'y'", true),
+            ("can't: lost", "can't: doubled", false),
+            ("Error: 'the key is lost'", "Error: 'connection refused'", false),
             (r#"Error: "the key is lost""#, r#"Error: "connection refused""#, false),
             (r#"Custom { id: abc, text: "is lost" }"#, r#"Custom { id: xyz, text: "is lost" }"#, true),
             (r#"a: {"id":"abc","msg":"lost"}"#, r#"a: {"id":"abc","msg":"refused"}"#, false),

@@ -6,9 +6,8 @@
 use std::collections::BTreeMap;
 
 use crate::failure::Failure;
-use crate::failure::cause::{NAMELESS, TEST, cause_of, panic_location};
-use crate::failure::record::Record;
-use crate::failure::suites;
+use crate::failure::cause::{cause_of, panic_location};
+use crate::failure::record::{Label, Record};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Known {
@@ -35,30 +34,30 @@ impl Known {
         self.hits.keys().any(|entry| matches(record, entry))
     }
 
+    /// A warning for each entry that would excuse this failure by the closing line of its program.
+    pub(crate) fn warnings(&self, record: &Record) -> Vec<String> {
+        let is_void = |entry: &&String| record.closing_message.iter().any(|it| matches_text(it, it, entry));
+        let warning = |entry| format!("the entry {entry:?} of `x-samestep.known` excuses nothing, {VOID}");
+        self.hits.keys().filter(is_void).map(warning).collect()
+    }
+
     pub(crate) fn failures(&self) -> impl Iterator<Item = &Failure> {
         self.hits.values().flatten()
     }
 }
 
-fn matches(Record { failure, cause, former_message, .. }: &Record, entry: &str) -> bool {
-    let message = failure.to_string();
-    let contains = |message: &str| {
-        entry.split(GAP).try_fold(message, |rest, part| Some(rest.split_once(part)?.1)).is_some()
-    };
-    let is_exact = |pattern: &str| match failure {
-        Failure::Error { .. } => ends(&headline(&message), pattern).last() == Some(&true),
-        _ => cause.clone().unwrap_or_else(|| cause_of(failure)) == pattern,
-    };
-    contains(&message)
-        || former_message.as_deref().is_some_and(contains)
-        || entry.strip_prefix(EXACT).is_some_and(is_exact)
+fn matches(Record { failure, cause, label, former_messages, .. }: &Record, entry: &str) -> bool {
+    let is_cause = |pattern| cause.clone().unwrap_or_else(|| cause_of(failure)) == pattern;
+    (!matches!(failure, Failure::Error { .. }) && entry.strip_prefix(EXACT).is_some_and(is_cause))
+        || matches_text(&failure.to_string(), &label.headline_of(failure), entry)
+        || former_messages.iter().any(|message| matches_text(message, message, entry))
 }
 
-/// The first line, without the parts that say when a failure was noticed.
-fn headline(message: &str) -> String {
-    let line = message.lines().next().unwrap_or_default();
-    let line = line.rsplit_once(" (`x-samestep.timeout`").map_or(line, |(start, _)| start);
-    line.trim_end().replacen(", although no fault acts", "", 1)
+fn matches_text(message: &str, headline: &str, entry: &str) -> bool {
+    entry.split(GAP).try_fold(message, |rest, part| Some(rest.split_once(part)?.1)).is_some()
+        || entry
+            .strip_prefix(EXACT)
+            .is_some_and(|pattern| ends(headline.trim_end(), pattern).last() == Some(&true))
 }
 
 /// For each offset in `line`, whether the exact `pattern` matches the text before it.
@@ -81,20 +80,19 @@ fn ends(line: &str, pattern: &str) -> Vec<bool> {
     ends
 }
 
-/// The exact entry that makes `failure` and the `others` of its `cause` known. `None` if the failure names nothing.
-pub(crate) fn entry_for(failure: &Failure, cause: &str, others: &[&Failure]) -> Option<String> {
-    let Failure::Error { message } = failure else { return Some(format!("{EXACT}{cause}")) };
-    if cause.ends_with(NAMELESS) {
-        return None;
+/// The exact entry that makes `failure` known, and the `others` of its `cause`, which are given by their headlines.
+/// `None` if the failure names nothing.
+pub(crate) fn entry_for(failure: &Failure, label: &Label, cause: &str, others: &[String]) -> Option<String> {
+    if label.is_nameless || !matches!(failure, Failure::Error { .. }) {
+        return (!label.is_nameless).then(|| format!("{EXACT}{cause}"));
     }
-    let line = headline(message);
-    let mut examples: Vec<String> =
-        others.iter().take(EXAMPLES_MAX).map(|it| headline(&it.to_string())).collect();
+    let line = label.headline_of(failure);
+    let mut examples: Vec<String> = others.iter().take(EXAMPLES_MAX).cloned().collect();
     examples.push(line.clone());
     let fits = |entry: &str| examples.iter().all(|example| ends(example, entry).contains(&true));
     let is_whole = |entry: &String| examples.iter().all(|example| ends(example, entry).last() == Some(&true));
     // The digits of these identify the cause.
-    let names = [suites::name_in(&line).filter(|_| cause.starts_with(TEST)), panic_location(&line)];
+    let names = [label.test.as_deref(), panic_location(&line)];
     let names = names.map(|name| {
         name.and_then(|name| line.find(name).map(|start| start..start + name.len())).unwrap_or_default()
     });
@@ -153,6 +151,8 @@ fn tokens(mut text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
+const VOID: &str =
+    "because the program ends with that line after any failure. Replace it with an entry for the error";
 const GAP: &str = "..";
 const ANY: &str = "**";
 const EXACT: &str = "= ";
@@ -163,11 +163,21 @@ const TOKENS_MAX: usize = 300;
 
 #[cfg(test)]
 mod tests {
-    use super::{Failure, Known, entry_for};
+    use super::{Failure, Known, Label};
     use crate::failure::cause::cause_of;
 
     fn error(message: &str) -> Failure {
         Failure::Error { message: message.to_owned() }
+    }
+
+    fn entry_for(failure: &Failure, cause: &str, others: &[&Failure]) -> Option<String> {
+        let label = Label::default();
+        super::entry_for(
+            failure,
+            &label,
+            cause,
+            &others.iter().map(|it| label.headline_of(it)).collect::<Vec<_>>(),
+        )
     }
 
     fn excuses(entry: &str, failure: &Failure) -> bool {

@@ -10,7 +10,6 @@ pub(crate) mod panic_hook;
 pub(crate) mod rank;
 pub(crate) mod record;
 pub(crate) mod stuck;
-pub(crate) mod suites;
 pub(crate) mod words;
 
 pub use crate::failure::divergence::Divergence;

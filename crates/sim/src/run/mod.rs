@@ -9,12 +9,11 @@ use samestep_provider_traits::{JoinError, JoinHandle};
 
 use crate::disk::{DiskImage, DiskModel};
 use crate::failure::Failure;
-use crate::failure::cause::TEST;
 use crate::failure::diagnostics::Diagnostics;
 use crate::failure::panic_hook::panic_message;
 use crate::failure::panic_hook::{quiet, take_location};
 use crate::failure::rank::Rank;
-use crate::failure::record::Record;
+use crate::failure::record::{Label, Record};
 use crate::failure::stuck::Watched;
 use crate::kernel::coverage::{Coverage, Seen};
 use crate::kernel::fault_log::FaultLog;
@@ -62,8 +61,9 @@ pub(crate) struct RunReport {
     pub(crate) failures: Vec<Failure>,
     /// The cause of the first failure, if its reporter has named one.
     pub(crate) cause: Option<String>,
+    pub(crate) label: Label,
     /// The causes of further tests of a suite that have failed, each with its message.
-    pub(crate) other_tests: Vec<(String, String)>,
+    pub(crate) other_tests: Vec<(String, String, Label)>,
     pub(crate) diagnostics: Diagnostics,
     pub(crate) coverage: Coverage,
     pub(crate) seen: Seen,
@@ -306,6 +306,9 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
     } else {
         core.failures.iter().filter(|it| !diagnostics.known.excuse(it)).collect()
     };
+    for warning in records.iter().flat_map(|it| core.diagnostics.known.warnings(it)) {
+        diagnostics.warn(&warning, &warning);
+    }
     RunReport {
         seed: plan.config.seed,
         hash: core.kernel.trace.hash(),
@@ -314,11 +317,20 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
         ended_at: core.kernel.now,
         failures: panics.chain(records.iter().map(|it| it.failure.clone())).collect(),
         cause: records.first().filter(|_| core.panics.is_empty()).and_then(|it| it.cause.clone()),
+        label: records
+            .first()
+            .filter(|_| core.panics.is_empty())
+            .map(|it| it.label.clone())
+            .unwrap_or_default(),
         other_tests: records
             .iter()
             .skip(1)
             .filter_map(|it| {
-                Some((it.cause.clone().filter(|cause| cause.starts_with(TEST))?, it.failure.to_string()))
+                Some((
+                    it.cause.clone().filter(|_| it.label.test.is_some())?,
+                    it.failure.to_string(),
+                    it.label.clone(),
+                ))
             })
             .collect(),
         diagnostics,

@@ -3,6 +3,7 @@
 use std::cell::{Ref, RefCell};
 use std::panic::resume_unwind;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use samestep_provider_traits::workload::{Role, Shutdown};
@@ -13,7 +14,7 @@ use crate::disk::{CrashConfiguration, DiskFaultRates, DiskModel, StorageConfigur
 use crate::failure::Failure;
 use crate::failure::panic_hook::quiet;
 use crate::failure::rank::Rank;
-use crate::failure::record::Record;
+use crate::failure::record::{Label, Record};
 use crate::kernel::triggers::Rarities;
 use crate::providers::SimTimeProvider;
 use crate::random::choice::ChoiceFamily;
@@ -35,7 +36,7 @@ use crate::scenario::race::{Either, race};
 use crate::scenario::services::Defect;
 use crate::scenario::setup;
 use crate::scenario::supervisor::summary::Summary;
-use crate::scenario::supervisor::{Supervisor, Uptimes};
+use crate::scenario::supervisor::{Reference, Supervisor};
 use crate::scenario::version::Version;
 use crate::scenario::{Auditor, EndCheck, EndRule, Injector, Name, Test};
 use crate::world::registry::make_current;
@@ -51,12 +52,12 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
     run_inspected(&define, request, None)
 }
 
-/// Like [`run_test`]. If `define` returns an inspection, it replaces the rest of the run. `reference` has the uptimes in
+/// Like [`run_test`]. If `define` returns an inspection, it replaces the rest of the run. `reference` has the facts of
 /// the run without faults, if that was made.
 pub(crate) fn run_inspected(
     define: &dyn Fn(&mut Test) -> Option<Inspection>,
     request: &Request,
-    mut reference: Option<Uptimes>,
+    mut reference: Option<Arc<Reference>>,
 ) -> Outcome {
     let first = &request.of_start();
     let mut test = Test::new(setup_choices(first));
@@ -79,7 +80,7 @@ pub(crate) fn run_inspected(
     let parts = selector.parts.clone();
     let course = Course::new(request, selector.select(&mut test.choices, first));
     if !course.selection.borrow().has_faults {
-        reference = Some(Uptimes::default());
+        reference = Some(Arc::default());
         test.injectors.clear();
     }
     let mut plan = run_plan(first, &course.selection.borrow(), &test, &selector);
@@ -218,7 +219,7 @@ fn prepare_branch(world: &SimWorld, test: &mut Test, course: &Rc<Course>, select
     }
 }
 
-fn connect_observers(world: &SimWorld, test: &Test, request: &Request, reference: Option<Uptimes>) {
+fn connect_observers(world: &SimWorld, test: &Test, request: &Request, reference: Option<Arc<Reference>>) {
     enter(world.shared.id, |core| {
         if let Some(supervisor) = &test.supervisor {
             supervisor.attach(core, &test.members, reference);
@@ -578,7 +579,8 @@ impl Phases {
             let defects = find(&view);
             let lines = defects.iter().flat_map(|defect| &defect.lines);
             world.shared.core.borrow_mut().programs.sdk.history.cite(lines);
-            let mut records = defects.into_iter().map(|Defect { kind, message, .. }| Record {
+            let mut records = defects.into_iter().map(|Defect { kind, message, is_nameless, .. }| Record {
+                label: Label { is_nameless, ..Label::default() },
                 cause: kind.map(|kind| format!("{name}: {kind}")),
                 ..Failure::Check { name: name.clone(), message }.into()
             });

@@ -102,6 +102,11 @@ impl Request {
         }
     }
 
+    /// The run without faults on the date of this run. If it is made first, this run is never repeated for its sake.
+    pub(crate) fn reference(&self) -> Self {
+        Self { config: self.config, ..Self::without_faults() }
+    }
+
     /// The run without faults of a Compose file. Unlike a [baseline](Self::is_baseline), it is a whole run.
     pub(crate) fn without_faults() -> Self {
         let key = ChoiceKey { family: ChoiceFamily::Setup, place: WITHOUT_FAULTS, number: 0 };

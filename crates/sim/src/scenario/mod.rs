@@ -369,7 +369,7 @@ impl Test {
     /// The check can read the published state. It can read the events of the run only if the test also has an
     /// [`invariant`](Self::invariant) that reads events. Otherwise, [`new_events`](InvariantView::new_events) is empty.
     pub fn at_end<V: Holds>(&mut self, name: &str, holds: impl FnOnce(&InvariantView<'_>) -> V + 'static) {
-        let defect = |message| Defect { kind: None, message, lines: Vec::new() };
+        let defect = |message| Defect { kind: None, message, lines: Vec::new(), is_nameless: false };
         self.at_end.push((
             name.to_owned(),
             Box::new(move |view| holds(view).into_verdict().err().map(defect).into_iter().collect()),

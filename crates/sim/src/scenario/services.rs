@@ -30,6 +30,8 @@ pub struct Defect {
     pub message: String,
     /// The lines of the history that explain it: the index of each, and the name of its call in the message.
     pub lines: Vec<(usize, String)>,
+    /// Whether it names no bug, as for an empty history. No search proposes to accept it.
+    pub is_nameless: bool,
 }
 
 /// A member that has names and an address of its own.

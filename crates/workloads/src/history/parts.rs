@@ -121,7 +121,8 @@ impl Part {
             }
             Err(error) => (WELL_FORMED, explain(&error, lines)),
         };
-        vec![(self.qualify(check), defect(None, &message))]
+        // To accept a history that cannot be judged would turn its check off.
+        vec![(self.qualify(check), Defect { is_nameless: true, ..defect(None, &message) })]
     }
 
     /// `events` count the lines of this part from 1. `indexes` has their indexes in the whole history.
@@ -137,7 +138,12 @@ impl Part {
 
 fn defect(kind: Option<&str>, message: &str) -> Defect {
     // A report indents only the first line of a failure.
-    Defect { kind: kind.map(str::to_owned), message: message.replace('\n', "\n    "), lines: Vec::new() }
+    Defect {
+        kind: kind.map(str::to_owned),
+        message: message.replace('\n', "\n    "),
+        lines: Vec::new(),
+        is_nameless: false,
+    }
 }
 
 fn explain(error: &ReadError, lines: &[&HistoryLine]) -> String {

@@ -40,6 +40,7 @@ pub fn replay(
     let scenario = test_scenario(define);
     let request = request_with_events(&saved.replay);
     let mut outcome = with_watch(|| {
+        scenario.run(&request.reference());
         let mut outcome = scenario.run(&Request { listener, ..request.clone() });
         if outcome.failure().is_none() {
             // The line may be that of a divergence.

@@ -385,7 +385,7 @@ impl Campaign<'_> {
             self.report.seeds.push(SeedReport { seed, hash, events, simulated, wall: cost.wall, has_failed });
         }
         let Some(cause) = cause else { return ControlFlow::Continue(()) };
-        for cause in [&cause].into_iter().chain(report.other_tests.iter().map(|(cause, _)| cause)) {
+        for cause in [&cause].into_iter().chain(report.other_tests.iter().map(|(cause, ..)| cause)) {
             self.report.first_runs.entry(cause.clone()).or_insert(self.report.runs);
         }
         let is_check = |failure: &&Failure| matches!(failure, Failure::Check { .. });
@@ -395,14 +395,16 @@ impl Campaign<'_> {
         let is_without_faults = replay.tape == Replay::without_faults().tape;
         let replay =
             if is_saved { replay.clone() } else { Replay { config: Some(config), ..replay.clone() } };
-        for (cause, message) in report.other_tests {
-            let first = || OtherTest { runs: 0, failure: Failure::Error { message }, replay: replay.clone() };
+        for (cause, message, label) in report.other_tests {
+            let first =
+                || OtherTest { runs: 0, failure: Failure::Error { message }, label, replay: replay.clone() };
             self.report.other_tests.entry(cause).or_insert_with(first).runs += 1;
         }
         let run = FailedRun {
             seed: replay.seed,
             is_without_faults,
             failures: report.failures,
+            label: report.label,
             shrunk: None,
             found: replay.clone(),
             replay,

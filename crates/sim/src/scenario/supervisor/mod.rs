@@ -4,6 +4,7 @@
 pub(crate) mod evidence;
 pub(crate) mod members;
 pub(crate) mod operations;
+pub(crate) mod output;
 pub(crate) mod process;
 pub(crate) mod rules;
 pub(crate) mod summary;
@@ -28,6 +29,7 @@ use crate::kernel::trace::OUTPUT;
 use crate::scenario::context::SimContext;
 use crate::scenario::supervisor::operations::DiskFailure;
 use crate::world::{WorldState, enter, registry};
+use output::{OutputReader, UsualOutput};
 use process::{Policy, Process, Role, State};
 use rules::{Rules, Stage};
 use violation::{Exit, Status, Violation};
@@ -65,8 +67,15 @@ pub struct Supervision {
     pub images: BTreeMap<String, String>,
 }
 
-/// The time for which each undeclared service was up in the run without faults, unless it exited with 0.
-pub(crate) type Uptimes = Arc<BTreeMap<String, Duration>>;
+/// The time for which each undeclared service was up, unless it exited with 0.
+type Uptimes = BTreeMap<String, Duration>;
+
+/// The facts of the run without faults by which other runs are judged.
+#[derive(Debug, Default)]
+pub(crate) struct Reference {
+    uptimes: Uptimes,
+    outputs: BTreeMap<String, UsualOutput>,
+}
 
 /// The supervisor of one run. Only tasks of that run may call it. Clones share it.
 #[derive(Clone, Debug)]
@@ -81,7 +90,9 @@ struct Inner {
     narrator: Option<NodeId>,
     members: members::Members,
     /// `None` until the run without faults was made.
-    reference: Option<Uptimes>,
+    reference: Option<Arc<Reference>>,
+    /// The output of the programs that have succeeded in this run.
+    outputs: BTreeMap<String, UsualOutput>,
     /// Whether the run has ended early, because it needs `reference`.
     needs_reference: bool,
     /// The start of the faults, and their duration.
@@ -124,6 +135,7 @@ impl Supervisor {
             narrator: None,
             members: members::Members::default(),
             reference: None,
+            outputs: BTreeMap::new(),
             needs_reference: false,
             faults: None,
             final_uptimes: None,
@@ -153,13 +165,14 @@ impl Supervisor {
     }
 
     /// The program of a service or a command starts.
-    pub fn handle_start(&self, index: usize) {
+    pub fn handle_start(&self, index: usize, output: Box<dyn OutputReader>) {
         self.with_world(|inner, core, now| {
             let process = &mut inner.rules.processes[index];
             if process.state == State::New && process.policy.role != Role::Command {
                 inner.rules.progressed_at = now;
             }
             process.handle_start(now);
+            process.output = Some(output);
             let line = format!("{} starts", process.policy.name);
             inner.narrate(core, &line);
             core.kernel.incident(inner.nodes.get(index).copied(), || Happened::ProgramStarted);
@@ -174,7 +187,9 @@ impl Supervisor {
 
     /// The program has written to standard output, or to standard error.
     pub fn handle_output(&self, index: usize, is_error: bool, bytes: &[u8]) {
-        self.with_world(|inner, _, now| inner.rules.processes[index].handle_output(now, is_error, bytes));
+        self.with_world(|inner, _, now| {
+            inner.rules.processes[index].output.as_mut().map(|it| it.read(now, is_error, bytes))
+        });
     }
 
     /// The program has ended by itself. Returns the time of its next start, if it has one.
@@ -336,11 +351,16 @@ impl Inner {
         }
         if exit.is_success() && process.policy.role == Role::Server && process.need().is_none() {
             self.needs_reference |= self.reference.is_none();
-            let uptime = self.reference.as_ref().and_then(|uptimes| uptimes.get(&name));
+            let uptime = self.reference.as_ref().and_then(|it| it.uptimes.get(&name));
             process.has_ended_early = uptime.is_some_and(|uptime| now - process.started_at < *uptime);
         }
-        if exit.words.is_some() {
-            exit.words = process.cause_on_standard_output().or(exit.words);
+        let can_pass = process.policy.role != Role::Server;
+        if let Some(output) = process.output.as_mut().filter(|_| !exit.is_success()) {
+            self.needs_reference |= can_pass && self.reference.is_none();
+            let usual = self.reference.as_ref().and_then(|it| it.outputs.get(&name));
+            output.explain(&mut exit, usual.unwrap_or(&UsualOutput::default()));
+        } else if let Some(output) = process.output.as_mut().filter(|_| can_pass) {
+            self.outputs.insert(name.clone(), output.take_usual());
         }
         let line = narrated(&exit, &name);
         if let Some(signal) = exit.signal()
@@ -382,9 +402,7 @@ impl Inner {
                 Ok(is_complete) => return Some(is_complete),
                 Err(found) => found,
             };
-            let tests = index.map(|index| self.rules.processes[index].failed_tests()).unwrap_or_default();
-            let records = violation
-                .to_records(&tests, index.and_then(|index| self.rules.processes[index].words_after_suite()));
+            let records = violation.to_records();
             // The system is whole without a client or a command, so the run can still find other bugs.
             let is_dispensable = |it: &&mut Process| {
                 matches!(it.policy.role, Role::Client | Role::Command) && !it.policy.is_awaited

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use super::output::OutputReader;
 use super::violation::{Exit, Need, Status};
-use crate::failure::suites::{FailedTest, Suite, later_words};
-use crate::failure::words::{error_line, is_mild};
 
 /// The settings of a service or a command that the rules depend on.
 #[derive(Clone, Debug)]
@@ -81,13 +80,7 @@ pub(super) struct Process {
     failing_since: Option<Duration>,
     /// The time for which it ran before its last exit.
     last_uptime: Duration,
-    /// The ends of standard output and standard error.
-    output: [Vec<u8>; 2],
-    /// The time of the last write to each of them.
-    written_at: [Duration; 2],
-    suites: [Suite; 2],
-    /// The end of the output after the last summary of a suite.
-    after_suite: Vec<u8>,
+    pub(super) output: Option<Box<dyn OutputReader>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,10 +147,7 @@ impl Process {
             errors_in_boot: 0,
             failing_since: None,
             last_uptime: Duration::ZERO,
-            output: Default::default(),
-            written_at: Default::default(),
-            suites: Default::default(),
-            after_suite: Vec::new(),
+            output: None,
         }
     }
 
@@ -178,8 +168,6 @@ impl Process {
         self.state = State::Running;
         self.started_at = now;
         self.calm_since.get_or_insert(now);
-        self.output = Default::default();
-        self.suites = Default::default();
     }
 
     pub(super) fn handle_down(&mut self) {
@@ -235,21 +223,6 @@ impl Process {
         }
     }
 
-    pub(super) fn handle_output(&mut self, now: Duration, is_error: bool, bytes: &[u8]) {
-        self.written_at[usize::from(is_error)] = now;
-        if self.policy.role != Role::Server {
-            let summaries = |suites: &[Suite; 2]| suites[0].summaries + suites[1].summaries;
-            let before = summaries(&self.suites);
-            self.suites[usize::from(is_error)].read(bytes);
-            if before > 0 && before == summaries(&self.suites) {
-                append(&mut self.after_suite, bytes);
-            } else {
-                self.after_suite.clear();
-            }
-        }
-        append(&mut self.output[usize::from(is_error)], bytes);
-    }
-
     /// If it is a server that has failed twice in a row and has not recovered: the first time, and the last exit.
     pub(super) fn crash_loop(&self, now: Duration) -> Option<(Duration, &Exit)> {
         let end = self.last_end.as_ref().filter(|end| !end.is_excused && !end.exit.is_success())?;
@@ -259,26 +232,8 @@ impl Process {
         (self.policy.role == Role::Server && !self.is_job() && is_down).then_some((since, &end.exit))
     }
 
-    pub(super) fn words_after_suite(&self) -> Option<String> {
-        later_words(&String::from_utf8_lossy(&self.after_suite))
-    }
-
-    pub(super) fn failed_tests(&self) -> Vec<FailedTest> {
-        self.suites.iter().flat_map(Suite::failed_tests).collect()
-    }
-
-    /// Its last error on standard error, or else its last line on standard output.
     pub(super) fn last_words(&self) -> Option<String> {
-        self.output.iter().rev().find_map(|tail| error_line(&String::from_utf8_lossy(tail)))
-    }
-
-    /// The cause of an exit is usually on standard error. Returns that of standard output, if the other is only a
-    /// warning, or is much older.
-    pub(super) fn cause_on_standard_output(&self) -> Option<String> {
-        let [output, error] = self.output.each_ref().map(|tail| error_line(&String::from_utf8_lossy(tail)));
-        let lead = self.written_at[0].checked_sub(self.written_at[1])?;
-        let is_warning = is_mild(&error?);
-        output.filter(|output| is_warning || (lead >= STALE_TIME && !is_mild(output)))
+        self.output.as_ref()?.last_words()
     }
 
     /// Whether it is declared as a job, or is an undeclared service that has turned out to be one.
@@ -302,17 +257,8 @@ impl Process {
     }
 }
 
-fn append(tail: &mut Vec<u8>, bytes: &[u8]) {
-    tail.extend_from_slice(bytes);
-    if tail.len() > 2 * OUTPUT_BYTES_MAX {
-        tail.drain(..tail.len() - OUTPUT_BYTES_MAX);
-    }
-}
-
 const DELAY_MIN: Duration = Duration::from_secs(1);
 /// Docker's longest delay of a restart.
 const DELAY_MAX: Duration = Duration::from_secs(60);
 /// As in Docker, a start of this length resets the delay.
 const BACKOFF_RESET_TIME: Duration = Duration::from_secs(10);
-const STALE_TIME: Duration = Duration::from_secs(1);
-const OUTPUT_BYTES_MAX: usize = 16 << 10;

@@ -9,7 +9,7 @@ use super::members::{Members, REMOVED};
 use super::process::{Process, Role, State};
 use super::rules::Stage;
 use super::violation::{LAST_OUTPUT, Status, quoted};
-use super::{Inner, Supervisor, Uptimes};
+use super::{Inner, Reference, Supervisor, Uptimes};
 use crate::failure::Failure;
 use crate::failure::known::Known;
 use crate::kernel::NodeId;
@@ -24,10 +24,10 @@ pub(crate) struct Summary {
     /// For each service, the kinds of faults that the result shows, each with whether one has acted.
     pub(crate) effects: Vec<(String, Vec<(Effect, bool)>)>,
     #[serde(skip)]
-    pub(crate) uptimes: Uptimes,
+    pub(crate) reference: Arc<Reference>,
     /// The time from readiness until the last client had ended. `None` without clients, or if one has not ended.
     pub(crate) clients_end: Option<Duration>,
-    /// Whether the run is void, because it needs the uptimes of the run without faults.
+    /// Whether the run is void, because it needs the run without faults.
     pub(crate) needs_reference: bool,
     pub(crate) members: Members,
     pub(crate) images: BTreeMap<String, String>,
@@ -35,7 +35,12 @@ pub(crate) struct Summary {
 
 impl Supervisor {
     /// Connects the supervisor to a world whose nodes will be `members`.
-    pub(crate) fn attach(&self, core: &mut WorldState, members: &[MemberPlan], reference: Option<Uptimes>) {
+    pub(crate) fn attach(
+        &self,
+        core: &mut WorldState,
+        members: &[MemberPlan],
+        reference: Option<Arc<Reference>>,
+    ) {
         let inner = &mut *self.0.borrow_mut();
         let node_of = |name: &str| {
             let found = (0..).map(NodeId).zip(members).find(|(_, member)| member.peer.name == name);
@@ -95,7 +100,7 @@ impl Supervisor {
         Summary {
             evidence,
             effects: inner.effects(core),
-            uptimes,
+            reference: Arc::new(Reference { uptimes, outputs: inner.outputs.clone() }),
             clients_end: inner.clients_end(),
             needs_reference: inner.needs_reference,
             members: inner.members.clone(),
@@ -108,7 +113,7 @@ impl Inner {
     pub(super) fn uptimes(&self, now: Duration) -> Uptimes {
         let servers =
             self.with_role(Role::Server).filter(|it| !it.has_succeeded && it.state == State::Running);
-        Arc::new(servers.map(|it| (it.policy.name.clone(), now - it.started_at)).collect())
+        servers.map(|it| (it.policy.name.clone(), now - it.started_at)).collect()
     }
 
     pub(super) fn warn_at_end(&self, core: &mut WorldState) {

@@ -21,17 +21,10 @@ fn clients_jobs_and_commands_must_end_with_0() {
 }
 
 #[test]
-fn a_client_that_does_not_end_is_named_with_its_last_error() {
-    let causes = ["access is denied\n", "the queue is wedged\n"].map(|error| {
-        let mut rules = started(Stage::Stability, [policy(Role::Client, Restart::No)]);
-        rules.processes[0].handle_output(at(1), true, error.as_bytes());
-        rules.processes[0].handle_output(at(9), false, b"trying again\n");
-        assert_eq!(rules.judge(at(TIMEOUT - 1)), Ok(false));
-        let violation = violation(&rules, TIMEOUT);
-        assert!(violation.to_string().contains(error.trim()), "{violation}");
-        violation.to_record().cause.unwrap()
-    });
-    assert_ne!(causes[0], causes[1]);
+fn a_client_must_end_within_the_timeout() {
+    let rules = started(Stage::Stability, [policy(Role::Client, Restart::No)]);
+    assert_eq!(rules.judge(at(TIMEOUT - 1)), Ok(false));
+    assert_eq!(late(&rules, TIMEOUT), Obstacle::Unended { is_client: true, last_words: None });
 }
 
 #[test]
@@ -54,8 +47,8 @@ fn a_server_must_not_end_unless_its_policy_covers_that() {
         (Restart::OnFailure, code(1), true),
         (Restart::OnFailure, code(0), false),
         (Restart::Always, code(0), true),
-        (Restart::Always, Exit::new(Status::Signal(11), ""), true),
-        (Restart::Always, Exit::new(Status::Broken("a deadlock".into()), ""), false),
+        (Restart::Always, Exit::new(Status::Signal(11), None), true),
+        (Restart::Always, Exit::new(Status::Broken("a deadlock".into()), None), false),
     ];
     for (restart, exit, is_covered) in cases {
         let mut rules = started(Stage::Faults, [policy(Role::Server, restart)]);
@@ -175,8 +168,8 @@ fn a_pass_needs_a_check_and_work_under_faults() {
 
 #[test]
 fn causes_differ_by_the_words_of_the_program_and_not_by_its_replica() {
-    let key = |name: &str, exit_code, output| {
-        let exit = Exit::new(Status::Code(exit_code), output);
+    let key = |name: &str, exit_code, output: &str| {
+        let exit = Exit::new(Status::Code(exit_code), Some(output.to_owned()).filter(|it| !it.is_empty()));
         Violation::Exit { name: name.into(), exit }.to_record().cause.unwrap()
     };
     let lost = key("web-1", 1, r#"{"id":"abc","msg":"order 7 is lost"}"#);
@@ -184,22 +177,6 @@ fn causes_differ_by_the_words_of_the_program_and_not_by_its_replica() {
     assert_ne!(lost, key("web-1", 1, r#"{"id":"abc","msg":"refused"}"#));
     assert_ne!(lost, key("worker", 1, r#"{"id":"abc","msg":"order 7 is lost"}"#));
     assert_ne!(key("web", 1, ""), key("web", 2, ""));
-}
-
-#[test]
-fn standard_output_has_the_cause_if_standard_error_is_old_or_only_warns() {
-    let cases = [
-        ("refused", 5, "it is lost", true),
-        ("it is lost", 0, "placed an order", false),
-        ("WARNING: low memory", 0, "the log is corrupt", true),
-        ("it is lost", 5, "level=info msg=bye", false),
-    ];
-    for (error, seconds, output, is_output) in cases {
-        let mut process = Process::new(policy(Role::Server, Restart::No));
-        process.handle_output(at(0), true, error.as_bytes());
-        process.handle_output(at(seconds), false, output.as_bytes());
-        assert_eq!(process.cause_on_standard_output().as_deref(), is_output.then_some(output), "{error}");
-    }
 }
 
 #[test]
@@ -247,7 +224,7 @@ fn late(rules: &Rules, seconds: u64) -> Obstacle {
 }
 
 fn code(code: u8) -> Exit {
-    Exit::new(Status::Code(code), "")
+    Exit::new(Status::Code(code), None)
 }
 
 const fn at(seconds: u64) -> Duration {

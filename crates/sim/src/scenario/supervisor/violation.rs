@@ -3,18 +3,23 @@
 use std::fmt;
 use std::time::Duration;
 
+use super::output::Complaint;
 use crate::failure::Failure;
-use crate::failure::cause::{NAMELESS, TEST, key_of_text};
-use crate::failure::record::Record;
-use crate::failure::suites::FailedTest;
-use crate::failure::words::{error_line, unstructured};
+use crate::failure::cause::key_of_text;
+use crate::failure::record::{Label, Record};
+use crate::failure::words::unstructured;
 
 /// The end of a program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exit {
-    pub(super) status: Status,
-    /// The line of its output that names the cause.
-    pub(super) words: Option<String>,
+    /// The way in which it has ended.
+    pub status: Status,
+    /// Its last message. The narration quotes it, so it is a part of the run's hash.
+    pub words: Option<String>,
+    /// Whether that message is the same for all bugs, such as the last line of a test runner.
+    pub has_closing_words: bool,
+    /// Its errors. Empty if `words` is the only one.
+    pub complaints: Vec<Complaint>,
 }
 
 /// The way in which a program has ended.
@@ -81,9 +86,9 @@ pub(super) enum Obstacle {
 }
 
 impl Exit {
-    /// `output` is the end of the program's standard error, or else of its standard output.
-    pub fn new(status: Status, output: &str) -> Self {
-        Self { status, words: error_line(output) }
+    /// An exit whose last message is `words`.
+    pub const fn new(status: Status, words: Option<String>) -> Self {
+        Self { status, words, has_closing_words: false, complaints: Vec::new() }
     }
 
     /// Whether the exit code is 0.
@@ -121,38 +126,34 @@ impl Exit {
 }
 
 impl Violation {
-    /// One record for each of the failed `tests` of a program that has exited, and one for its words after them.
-    /// Without such tests, its only record.
-    pub(super) fn to_records(&self, tests: &[FailedTest], later_words: Option<String>) -> Vec<Record> {
-        let (Self::Exit { name, exit: Exit { status: status @ Status::Code(_), .. } }, [_, ..]) =
-            (self, tests)
-        else {
-            return vec![self.to_record()];
+    /// One record for each error of a program that has exited. Any other violation has one record.
+    pub(super) fn to_records(&self) -> Vec<Record> {
+        let (name, exit) = match self {
+            Self::Exit { name, exit } if !exit.complaints.is_empty() => (name, exit),
+            _ => return vec![self.to_record()],
         };
-        let record = |test: &FailedTest| Record {
-            cause: Some(format!("{TEST}{} {} {}", stem(name), test.name, key_of_text(&test.reason))),
-            former_message: Some(self.to_string()),
-            ..Failure::Error {
-                message: Exit { status: status.clone(), words: Some(test.to_string()) }.describe(name),
+        let quoting = |words| Self::Exit { name: name.clone(), exit: Exit::new(exit.status.clone(), words) };
+        let record = |Complaint { words, test, reason, former_words, is_nameless }| {
+            let mut record = quoting(words).to_record();
+            if let Some(test) = &test {
+                record.cause = Some(format!("test {} {test} {}", stem(name), key_of_text(&reason)));
             }
-            .into()
+            record.label.is_nameless = is_nameless || (record.label.is_nameless && test.is_none());
+            record.label.test = test;
+            record.former_messages.extend(former_words.map(|words| quoting(Some(words)).to_string()));
+            record.former_messages.extend((!exit.has_closing_words).then(|| self.to_string()));
+            Record { closing_message: exit.has_closing_words.then(|| self.to_string()), ..record }
         };
-        let later = later_words.map(|words| Self::Exit {
-            name: name.clone(),
-            exit: Exit { status: status.clone(), words: Some(words) },
-        });
-        let later = later.map(|exit| Record { former_message: Some(self.to_string()), ..exit.to_record() });
-        tests.iter().map(record).chain(later).collect()
+        exit.complaints.iter().cloned().map(record).collect()
     }
 
     /// A crash loop that a client has noticed, with the cause that it would have after the `timeout`.
     pub(super) fn crash_loop(name: &str, exit: &Exit, timeout: Duration, symptom: &Record) -> Record {
         let late = Self::Late { name: name.to_owned(), obstacle: Obstacle::Failing(exit.clone()), timeout };
-        let message =
-            format!("{name} is in a crash loop: {}\n    meanwhile, {}", exit.describe(name), symptom.failure);
+        let message = format!("{}\n    meanwhile, {}", late.headline(), symptom.failure);
         Record {
             failure: Failure::Error { message },
-            former_message: Some(late.to_string()),
+            former_messages: vec![late.to_string()],
             ..late.to_record()
         }
     }
@@ -168,7 +169,25 @@ impl Violation {
             }
             Self::Late { name, obstacle, .. } => obstacle.key(name),
         };
-        Record { cause: Some(cause), ..Failure::Error { message: self.to_string() }.into() }
+        let label =
+            Label { headline: Some(self.headline()), test: None, is_nameless: cause.ends_with(NAMELESS) };
+        Record { cause: Some(cause), label, ..Failure::Error { message: self.to_string() }.into() }
+    }
+
+    /// The message without the parts that say when the violation was noticed.
+    fn headline(&self) -> String {
+        match self {
+            Self::NotReady { obstacles, .. } => {
+                let reasons: Vec<String> = obstacles.iter().map(|(name, it)| it.in_start(name)).collect();
+                let reason = if reasons.is_empty() { NO_SETUP.to_owned() } else { reasons.join("; ") };
+                format!("the system is not ready: {reason}")
+            }
+            Self::Late { name, obstacle: Obstacle::Failing(exit), .. } => {
+                format!("{name} is in a crash loop: {}", exit.describe(name))
+            }
+            Self::Late { name, obstacle, .. } => obstacle.after_healing(name),
+            _ => self.to_string(),
+        }
     }
 }
 
@@ -242,10 +261,8 @@ impl fmt::Display for Violation {
                 let noun = if *attempts == 1 { "attempt" } else { "attempts" };
                 write!(f, "{name} is unhealthy after {attempts} {noun}: {}", describe(symptom.as_ref()))
             }
-            Self::NotReady { obstacles, timeout } => {
-                let reasons: Vec<String> = obstacles.iter().map(|(name, it)| it.in_start(name)).collect();
-                let reason = if reasons.is_empty() { NO_SETUP.to_owned() } else { reasons.join("; ") };
-                write!(f, "the system is not ready: {reason} (`x-samestep.timeout` is {timeout:?})")
+            Self::NotReady { timeout, .. } => {
+                write!(f, "{} (`x-samestep.timeout` is {timeout:?})", self.headline())
             }
             Self::Late { name, obstacle, timeout } => {
                 write!(f, "{} (`x-samestep.timeout` is {timeout:?})", obstacle.after_healing(name))
@@ -279,6 +296,8 @@ fn stem(name: &str) -> String {
 }
 
 pub(super) const LAST_OUTPUT: &str = "; its last output: ";
+/// The end of a cause whose program has named none. Many bugs can share it.
+const NAMELESS: &str = " (nameless)";
 const DECLARE: &str = ". A server must keep running in the foreground. If this service is meant to end, list it in `x-samestep.jobs`";
 const NO_SETUP: &str =
     "no program has called `setup_complete`. If none is meant to, set `x-samestep.ready` to `healthy`";

@@ -1,34 +1,37 @@
-//! Finds the failed tests in the output of pytest, unittest, `go test`, `cargo test` and `node --test`.
+//! Finds the failed tests in the output of pytest, unittest, `go test`, `cargo test`, `node --test`, Jest, Vitest and
+//! Mocha.
 //!
 //! The last line of a suite is the same for each of its bugs. The output can be long, so this reads it line by line.
 
-use std::fmt;
+use samestep_sim::command::Complaint;
 
-use super::words::error_line;
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FailedTest {
-    pub(crate) name: String,
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct FailedTest {
+    name: String,
     /// The first line of its error, or no text.
-    pub(crate) reason: String,
+    reason: String,
+    /// The first lines and the last line of a test in Go, which prints its log and its errors alike.
+    log: Vec<String>,
 }
 
 /// Reads one stream of one program.
 #[derive(Debug, Default)]
-pub(crate) struct Suite {
+pub(super) struct Suite {
     tests: Vec<FailedTest>,
-    /// The beginning of the unfinished line.
-    line: Vec<u8>,
+    /// Whether Mocha has printed its summary, which its list of failures follows.
+    is_mocha: bool,
+    /// Number of tests before the last one that share its error. Vitest prints an error once for all its tests.
+    sharers: usize,
     awaited: Option<Reason>,
-    /// `go test -v` prints the error before the result.
-    go_error: String,
+    /// `go test -v` prints the errors before the result. These have the log of each running test.
+    go_tests: Vec<FailedTest>,
     /// The open groups of `node --test`, each with its indentation.
     groups: Vec<(usize, String)>,
     /// The error in each section of pytest, by its heading. Its summary has only as much of it as fits a line.
     sections: Vec<(String, String)>,
     follows_error: bool,
     /// Number of lines in which a runner has summed up its tests. Other programs print lines like those of a test.
-    pub(crate) summaries: usize,
+    pub(super) summaries: usize,
 }
 
 /// The line that has the reason for the last test.
@@ -39,23 +42,13 @@ enum Reason {
     Panic,
     Tap,
     Exception,
+    /// The rest of the name comes first.
+    Mocha,
 }
 
 impl Suite {
-    pub(crate) fn read(&mut self, bytes: &[u8]) {
-        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
-            self.line.extend_from_slice(&part[..part.len().min(LINE_BYTES_MAX - self.line.len())]);
-            if part.ends_with(b"\n") {
-                let mut line = std::mem::take(&mut self.line);
-                self.read_line(without_colours(&String::from_utf8_lossy(&line)).trim_end());
-                line.clear();
-                self.line = line;
-            }
-        }
-    }
-
     /// The tests, without the groups that contain them, and without repetitions.
-    pub(crate) fn failed_tests(&self) -> Vec<FailedTest> {
+    pub(super) fn complaints(&self, is_usual: impl Fn(&str) -> bool) -> Vec<Complaint> {
         let adds_nothing = |index: usize, test: &FailedTest| {
             let is_part = |other: &FailedTest| {
                 other.name.strip_prefix(&test.name).is_some_and(|rest| {
@@ -65,7 +58,7 @@ impl Suite {
             let is_group =
                 test.reason.ends_with(" subtest failed") || test.reason.ends_with(" subtests failed");
             is_group
-                || (test.reason.is_empty() && self.tests.iter().any(is_part))
+                || (test.reason.is_empty() && test.log.is_empty() && self.tests.iter().any(is_part))
                 || self.tests[..index].contains(test)
         };
         let tests = self
@@ -73,7 +66,7 @@ impl Suite {
             .iter()
             .enumerate()
             .filter(|(index, test)| self.summaries > 0 && !adds_nothing(*index, test));
-        tests.map(|(_, test)| test.clone()).collect()
+        tests.map(|(_, test)| test.complaint(&is_usual)).collect()
     }
 
     /// Keeps the lines that say more about a later one.
@@ -121,43 +114,83 @@ impl Suite {
         groups.map(|(_, group)| group.as_str()).chain([name]).collect::<Vec<_>>().join(" > ")
     }
 
-    fn read_line(&mut self, line: &str) {
+    fn add_test(&mut self, test: FailedTest, awaited: Option<Reason>) {
+        self.awaited = awaited.filter(|_| self.tests.len() < TESTS_MAX);
+        match self.tests.len() {
+            ..TESTS_MAX => self.tests.push(test),
+            TESTS_MAX => self.tests.push(FailedTest::named("further tests")),
+            _ => {}
+        }
+    }
+
+    /// Returns whether the line is a part of a test's name.
+    fn read_mocha(&mut self, line: &str) -> bool {
+        let text = line.trim_start();
+        let after_number = line.strip_prefix("  ").filter(|it| it.starts_with(char::is_numeric));
+        let after_number = after_number.map(|it| it.trim_start_matches(char::is_numeric));
+        self.is_mocha |= after_number == Some(" failing");
+        // Mocha's output ends with the stack of its last failure.
+        self.summaries +=
+            usize::from(self.is_mocha && (after_number.is_some() || line.starts_with("      at ")));
+        let awaited = Some(if line.ends_with(':') { Reason::Next } else { Reason::Mocha });
+        if let Some(name) = after_number.and_then(|it| it.strip_prefix(") ")).filter(|_| self.is_mocha) {
+            self.add_test(FailedTest::named(name.trim_end_matches(':')), awaited);
+        } else if let (Some(Reason::Mocha), Some(test)) = (self.awaited, self.tests.last_mut()) {
+            test.name = format!("{} > {}", test.name, text.trim_end_matches(':'));
+            self.awaited = awaited.filter(|_| !text.is_empty() && test.name.len() < super::LINE_BYTES_MAX);
+        } else {
+            return false;
+        }
+        true
+    }
+
+    fn take_go_test(&mut self, name: &str) -> FailedTest {
+        let index = self.go_tests.iter().rposition(|test| test.name == name);
+        index.map_or_else(|| FailedTest::named(name), |index| self.go_tests.remove(index))
+    }
+
+    /// `line` has no colours and no line break.
+    pub(super) fn read_line(&mut self, line: &str) {
         let text = line.trim_start();
         self.read_context(line);
-        if let Some((name, reason, awaited)) = beginning(line) {
-            let reason = if matches!(awaited, Some(Reason::Go)) {
-                std::mem::take(&mut self.go_error)
-            } else {
-                self.error_of_section(name).unwrap_or_else(|| reason.to_owned())
-            };
-            let name = self.whole_name(name, line);
-            self.awaited = awaited.filter(|_| self.tests.len() < TESTS_MAX);
-            match self.tests.len() {
-                ..TESTS_MAX => self.tests.push(FailedTest { name, reason }),
-                TESTS_MAX => {
-                    self.tests.push(FailedTest { name: "further tests".to_owned(), reason: String::new() });
-                }
-                _ => {}
-            }
+        if self.read_mocha(line) {
             return;
         }
+        if let Some((name, reason, awaited)) = beginning(line) {
+            let is_shared = line.starts_with(" FAIL  ") && matches!(self.awaited, Some(Reason::Next));
+            self.sharers = if is_shared { self.sharers + 1 } else { 0 };
+            let test = if matches!(awaited, Some(Reason::Go)) {
+                self.take_go_test(name)
+            } else {
+                let reason = self.error_of_section(name).unwrap_or_else(|| reason.to_owned());
+                FailedTest { reason, ..FailedTest::named(&self.whole_name(name, line)) }
+            };
+            return self.add_test(test, awaited);
+        }
         self.summaries += usize::from(!self.tests.is_empty() && is_summary(line));
-        let of_go = line
-            .strip_prefix("    ")
-            .and_then(|it| it.split_once(".go:")?.1.split_once(": "))
-            .map(|(_, error)| error);
+        let of_go = go_message(line).map(|_| line);
         let reason = match self.awaited {
             _ if text.starts_with("=== ") => {
-                self.go_error.clear();
+                // Parallel tests take turns.
+                let test = self.take_go_test(text.rsplit(' ').next().unwrap_or_default());
+                self.go_tests.drain(..self.go_tests.len().saturating_sub(TESTS_MAX));
+                self.go_tests.push(test);
                 self.awaited = None;
                 None
             }
-            None => {
-                of_go.inspect(|error| (*error).clone_into(&mut self.go_error));
+            None | Some(Reason::Mocha) => {
+                self.go_tests
+                    .last_mut()
+                    .into_iter()
+                    .zip(of_go)
+                    .for_each(|(test, error)| test.add_error(error));
                 None
             }
-            // The last line of a test's log is mostly its error.
-            Some(Reason::Go) => of_go.or(text.strip_prefix("panic: ")),
+            Some(Reason::Go) => {
+                let error = of_go.or(text.strip_prefix("panic: "));
+                self.tests.last_mut().into_iter().zip(error).for_each(|(test, error)| test.add_error(error));
+                None
+            }
             Some(Reason::Next) if text.starts_with(['✔', '▶', 'ℹ', '﹣']) => Some(""),
             Some(Reason::Next) => Some(text).filter(|text| !text.is_empty()),
             Some(Reason::Panic | Reason::Tap) if text.contains(" panicked at ") || text == "error: |-" => {
@@ -168,9 +201,39 @@ impl Suite {
             Some(Reason::Tap) => text.strip_prefix("error: ").map(|it| it.trim_matches('\'')),
             Some(Reason::Exception) => Some(line).filter(|it| it.split(':').next().is_some_and(is_type_name)),
         };
-        if let Some((reason, test)) = reason.zip(self.tests.last_mut()) {
-            reason.clone_into(&mut test.reason);
-            self.awaited = self.awaited.filter(|it| matches!(it, Reason::Go));
+        if let Some(reason) = reason {
+            for test in self.tests.iter_mut().rev().take(std::mem::take(&mut self.sharers) + 1) {
+                reason.clone_into(&mut test.reason);
+            }
+            self.awaited = None;
+        }
+    }
+}
+
+impl FailedTest {
+    fn named(name: &str) -> Self {
+        Self { name: name.to_owned(), ..Self::default() }
+    }
+
+    fn add_error(&mut self, line: &str) {
+        self.log.truncate(LOG_LINES_MAX);
+        self.log.push(line.to_owned());
+    }
+
+    fn complaint(&self, is_usual: impl Fn(&str) -> bool) -> Complaint {
+        // A test in Go goes on after an error, and its later errors follow from the first.
+        let first = self.log.iter().find(|line| !is_usual(line)).or(self.log.last());
+        let [first, last] = [first, self.log.last()].map(|line| line.map(|it| go_message(it).unwrap_or(it)));
+        let reason = first.unwrap_or(&self.reason);
+        let words = |reason: &str| {
+            format!("FAILED {}{}{reason}", self.name, if reason.is_empty() { "" } else { " - " })
+        };
+        Complaint {
+            words: Some(words(reason)),
+            test: Some(self.name.clone()),
+            reason: reason.to_owned(),
+            former_words: last.map(words),
+            is_nameless: false,
         }
     }
 }
@@ -197,18 +260,15 @@ fn beginning(line: &str) -> Option<(&str, &str, Option<Reason>)> {
         "not" if !rest.contains(" # TODO") => {
             (rest.strip_prefix("ok ")?.split_once(" - ")?.1, "", Some(Reason::Tap))
         }
+        "●" if line.starts_with("  ●") && rest != "Console" => (rest, "", Some(Reason::Next)),
+        "FAIL" if line.starts_with(" FAIL  ") => (rest.trim_start(), "", Some(Reason::Next)),
         "✖" if rest.ends_with("ms)") => (before_parenthesis(rest)?, "", Some(Reason::Next)),
         _ => return None,
     })
 }
 
-/// The last message in the output after a summary, unless it is the runner's. A script can fail in another way later.
-pub(crate) fn later_words(output: &str) -> Option<String> {
-    let is_of_runner =
-        |line: &&str| TRAILERS.iter().any(|start| line.starts_with(start)) || line.ends_with(" failed:");
-    error_line(
-        &without_colours(output).lines().filter(|line| !is_of_runner(line)).collect::<Vec<_>>().join("\n"),
-    )
+fn go_message(line: &str) -> Option<&str> {
+    Some(line.strip_prefix("    ")?.split_once(".go:")?.1.split_once(": ")?.1)
 }
 
 fn is_summary(line: &str) -> bool {
@@ -217,7 +277,7 @@ fn is_summary(line: &str) -> bool {
         && (line.contains(" failed") || line.contains(" error"));
     of_pytest
         || line == "FAIL"
-        || ["FAIL\t", "FAILED (", "test result: FAILED", "# fail ", "ℹ fail "]
+        || ["FAIL\t", "FAILED (", "test result: FAILED", "# fail ", "ℹ fail ", "Tests:  ", "⎯"]
             .iter()
             .any(|start| line.starts_with(start))
 }
@@ -226,86 +286,5 @@ fn is_type_name(text: &str) -> bool {
     !text.is_empty() && text.chars().all(|it| it.is_alphanumeric() || matches!(it, '.' | '_'))
 }
 
-fn without_colours(line: &str) -> std::borrow::Cow<'_, str> {
-    let Some((start, rest)) = line.split_once('\u{1b}') else { return line.into() };
-    let parts = rest.split('\u{1b}').map(|part| part.split_once('m').map_or(part, |(_, text)| text));
-    [start].into_iter().chain(parts).collect()
-}
-
-/// The name in a message that ends with a [`FailedTest`].
-pub(super) fn name_in(message: &str) -> Option<&str> {
-    message.split_once("FAILED ")?.1.split(" - ").next()
-}
-
-impl fmt::Display for FailedTest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "FAILED {}{}{}", self.name, if self.reason.is_empty() { "" } else { " - " }, self.reason)
-    }
-}
-
-const TRAILERS: [&str; 11] = [
-    "# ",
-    "ℹ ",
-    "✖ ",
-    "test ",
-    "running ",
-    "error: test failed",
-    "ok  ",
-    "?  ",
-    "coverage: ",
-    "npm ",
-    "make",
-];
-const LINE_BYTES_MAX: usize = 1000;
+const LOG_LINES_MAX: usize = 16;
 const TESTS_MAX: usize = 1000;
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn each_failed_test_has_its_name_and_its_reason() {
-        let cases: [(&str, &[&str]); 11] = [
-            (
-                "__ T.a __\nE   KeyError: 7\nE   more\nFAILED t.py::T::a\n1 failed in 1s\n",
-                &["t.py::T::a - KeyError: 7"],
-            ),
-            (
-                "# Subtest: all\n  # Subtest: a\n  not ok 1 - a\n    error: 'lost'\n# fail 1\n",
-                &["all > a - lost"],
-            ),
-            ("▶ x\n  ✖ a (1ms)\n✖ x (1ms)\nℹ fail 1\n✖ a (1ms)\n  lost\n", &["x > a - lost"]),
-            (
-                "FAILED t.py::a[1] - assert 1 == 2\nERROR t.py::b - OSError: it is lo...\n== 1 failed, 1 error in 1s ==\n",
-                &["t.py::a[1] - assert 1 == 2", "t.py::b - OSError: it is"],
-            ),
-            (
-                "FAIL: test_a (T)\n---\nTraceback (most recent call last):\n  File t\nKeyError: 7\nFAILED (errors=1)\n",
-                &["test_a (T) - KeyError: 7"],
-            ),
-            (
-                "--- FAIL: A (0.0s)\n    --- FAIL: A/b (0.0s)\n        a.go:3: try\n        a.go:4: lost\nFAIL\n",
-                &["A/b - lost"],
-            ),
-            (
-                "=== RUN A\n    a.go:3: lost\n--- FAIL: A (0.0s)\n=== RUN B\n    a.go:9: fine\nFAIL\n",
-                &["A - lost"],
-            ),
-            (
-                "test a ... FAILED\n---- a stdout ----\nthread 'a' panicked at a.rs:1:1:\nlost\ntest result: FAILED.\n",
-                &["a - lost"],
-            ),
-            (
-                "  not ok 1 - a\n    error: |-\n      lost\nnot ok 1 - all\n  error: '1 subtest failed'\n# fail 1\n",
-                &["a - lost"],
-            ),
-            ("\u{1b}[31m✖ a (1.5ms)\u{1b}[0m\nℹ fail 1\n✖ a (1.5ms)\n  Error: lost\n", &["a - Error: lost"]),
-            ("ERROR main.py:7 - refused\nan order is lost\n", &[]),
-        ];
-        for (output, expected) in cases {
-            let mut suite = super::Suite::default();
-            output.as_bytes().chunks(5).for_each(|part| suite.read(part));
-            let found: Vec<_> =
-                suite.failed_tests().iter().map(|it| it.to_string().replace("FAILED ", "")).collect();
-            assert_eq!(found, expected);
-        }
-    }
-}

@@ -1,0 +1,171 @@
+//! Finds the errors of a program in its output.
+
+mod closing;
+mod error_line;
+mod suites;
+mod tail;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use samestep_sim::command::{Complaint, Exit, OutputReader, Status, UsualOutput, key_of_text};
+
+use closing::{is_closing, is_closing_after_suite};
+use error_line::{error_line, is_mild};
+use suites::Suite;
+use tail::{Tail, plain};
+
+/// The output of one start of a program. Standard output has the index 0, and standard error 1.
+#[derive(Debug, Default)]
+pub(crate) struct Output {
+    /// A server runs no suite and never passes, so only the end of its output is read.
+    is_server: bool,
+    tails: [Tail; 2],
+    /// The beginnings of the unfinished lines.
+    unfinished: [Vec<u8>; 2],
+    suites: [Suite; 2],
+    /// The output after the last summary of a suite.
+    after_suite: Tail,
+    seen: UsualOutput,
+}
+
+/// The error of a program that has failed with this standard output and standard error. `passing` is its output when it
+/// succeeds. Returns a key that is equal for two failures of the same bug, and the line.
+pub fn error_in(failing: [&[u8]; 2], passing: [&[u8]; 2]) -> Option<(String, String)> {
+    let [mut failing, mut passing] = [failing, passing].map(Output::of);
+    let mut exit = Exit::new(Status::Code(1), failing.last_words());
+    failing.explain(&mut exit, &passing.take_usual());
+    let first = exit.complaints.into_iter().next().unwrap_or_default();
+    let words = first.words.or(exit.words)?;
+    Some((first.test.unwrap_or_default() + &key_of_text(&words), words))
+}
+
+/// An exit whose output ends with `text`.
+pub(crate) fn exit(status: Status, text: &str) -> Exit {
+    Exit::new(status, error_line(text))
+}
+
+impl OutputReader for Output {
+    fn read(&mut self, now: Duration, is_error: bool, bytes: &[u8]) {
+        let stream = usize::from(is_error);
+        self.tails[stream].append(now, bytes);
+        if self.is_server {
+            return;
+        }
+        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
+            let line = &mut self.unfinished[stream];
+            line.extend_from_slice(&part[..part.len().min(LINE_BYTES_MAX - line.len())]);
+            if part.ends_with(b"\n") {
+                self.end_line(stream);
+            }
+        }
+    }
+
+    fn last_words(&self) -> Option<String> {
+        self.tails.iter().rev().find_map(|tail| error_line(&tail.text()))
+    }
+
+    fn explain(&mut self, exit: &mut Exit, usual: &UsualOutput) {
+        (0..2).for_each(|stream| self.end_line(stream));
+        exit.words = exit.words.take().map(|words| cause_on_standard_output(&self.tails).unwrap_or(words));
+        let words = plain(exit.words.as_deref().unwrap_or_default().as_bytes());
+        exit.has_closing_words = is_closing(&words) || usual.last_words.contains(&words);
+        let is_usual = |line: &str| usual.lines.contains_key(&shape(line));
+        if matches!(exit.status, Status::Code(_)) {
+            exit.complaints = self.suites.iter().flat_map(|suite| suite.complaints(is_usual)).collect();
+        }
+        if !exit.complaints.is_empty() {
+            // A script can fail in another way after its suite.
+            let later = self.after_suite.filtered(|_, line| !is_closing_after_suite(line) && !is_usual(line));
+            exit.complaints.extend(error_line(&later.text()).map(|words| complaint(Some(words))));
+        } else if exit.has_closing_words || is_usual(&words) {
+            exit.complaints.push(self.error_above(usual));
+        }
+    }
+
+    fn take_usual(&mut self) -> UsualOutput {
+        (0..2).for_each(|stream| self.end_line(stream));
+        let last_words = self.tails.iter().filter_map(|tail| error_line(&tail.filtered(|_, _| true).text()));
+        UsualOutput { last_words: last_words.collect(), ..std::mem::take(&mut self.seen) }
+    }
+}
+
+impl Output {
+    pub(crate) fn new(is_server: bool) -> Self {
+        Self { is_server, ..Self::default() }
+    }
+
+    fn of(streams: [&[u8]; 2]) -> Self {
+        let mut output = Self::default();
+        output.read(Duration::ZERO, false, streams[0]);
+        output.read(Duration::ZERO, true, streams[1]);
+        output
+    }
+
+    fn end_line(&mut self, stream: usize) {
+        let line = plain(&self.unfinished[stream]);
+        self.unfinished[stream].clear();
+        let before = self.suites[stream].summaries;
+        self.suites[stream].read_line(&line);
+        if self.suites[stream].summaries > before {
+            self.after_suite = Tail::default();
+        } else if self.suites.iter().any(|suite| suite.summaries > 0) {
+            self.after_suite.append(Duration::ZERO, format!("{line}\n").as_bytes());
+        }
+        if !line.is_empty() {
+            // The closing lines matter most, so a full set makes room for them.
+            if self.seen.lines.len() == SHAPES_MAX {
+                self.seen.lines.pop_first();
+            }
+            self.seen.lines.insert(shape(&line), line);
+        }
+    }
+
+    /// The error of a program whose last message is one that it also prints when it passes.
+    ///
+    /// A usual line with other numbers may itself be the error, as in "wrote 40, read 38". Only a recent line replaces it,
+    /// because clients also print the errors after which they retry.
+    fn error_above(&self, usual: &UsualOutput) -> Complaint {
+        let is_changed =
+            |_, line: &str| !is_closing(line) && usual.lines.get(&shape(line)).is_none_or(|it| it != line);
+        let changed = self.tails.each_ref().map(|tail| tail.filtered(is_changed));
+        let last = last_error(&changed);
+        if last.as_ref().is_none_or(|line| !usual.lines.contains_key(&shape(line))) {
+            return complaint(last);
+        }
+        let since = changed[0].written_at().max(changed[1].written_at()).saturating_sub(STALE_TIME);
+        let is_new = |time, line: &str| time >= since && !usual.lines.contains_key(&shape(line));
+        match last_error(&changed.map(|tail| tail.filtered(is_new))) {
+            None => Complaint { is_nameless: true, ..complaint(last) },
+            words => complaint(words),
+        }
+    }
+}
+
+fn complaint(words: Option<String>) -> Complaint {
+    Complaint { words, ..Complaint::default() }
+}
+
+fn last_error(tails: &[Tail; 2]) -> Option<String> {
+    cause_on_standard_output(tails).or_else(|| tails.iter().rev().find_map(|tail| error_line(&tail.text())))
+}
+
+/// The cause of an exit is usually on standard error. Returns that of standard output, if the other is only a warning,
+/// or is much older.
+fn cause_on_standard_output(tails: &[Tail; 2]) -> Option<String> {
+    let [output, error] = tails.each_ref().map(|tail| error_line(&tail.text()));
+    let lead = tails[0].written_at().checked_sub(tails[1].written_at())?;
+    let is_warning = is_mild(&error?);
+    output.filter(|output| is_warning || (lead >= STALE_TIME && !is_mild(output)))
+}
+
+/// The line without its words that have digits.
+fn shape(line: &str) -> String {
+    let words = line.split_inclusive(|it: char| !it.is_alphanumeric());
+    words.filter(|word| !word.contains(char::is_numeric)).collect()
+}
+
+const STALE_TIME: Duration = Duration::from_secs(1);
+const LINE_BYTES_MAX: usize = 1000;
+const SHAPES_MAX: usize = 4096;
