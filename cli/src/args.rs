@@ -108,6 +108,9 @@ pub(crate) struct TestArgs {
     /// Also write the result to a .json, .html or .md file, or as JUnit to an .xml file; can be repeated
     #[arg(long, value_name = "FILE", value_parser = report)]
     pub(crate) report: Vec<PathBuf>,
+    /// Also print the start of the system, statistics, and the entry for `known` of each cause
+    #[arg(short, long)]
+    pub(crate) verbose: bool,
     /// The directory for the files of failures [default: sim-failures beside the Compose file]
     #[arg(long, visible_alias = "keep", value_name = "DIRECTORY")]
     pub(crate) output: Option<PathBuf>,
@@ -124,6 +127,9 @@ pub(crate) struct MergeArgs {
     /// Also write the result to a .json, .html or .md file, or as JUnit to an .xml file; can be repeated
     #[arg(long, value_name = "FILE", value_parser = report)]
     pub(crate) report: Vec<PathBuf>,
+    /// Also print statistics, and the entry for `known` of each cause
+    #[arg(short, long)]
+    pub(crate) verbose: bool,
     /// The regression file that gets one line for each new cause [default: that of the shards, below this directory]
     #[arg(long, value_name = "FILE")]
     pub(crate) regressions: Option<PathBuf>,

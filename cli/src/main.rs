@@ -6,6 +6,7 @@
 
 mod args;
 mod crash;
+mod ending;
 mod evidence;
 mod files;
 mod gdb;

@@ -6,12 +6,13 @@ use std::sync::Mutex;
 
 use samestep_compose::Project;
 use samestep_sim::IterationControl;
-use samestep_sim::command::{Doubt, Findings, Listener, NoteKind, Search, Verdict, new_seed};
+use samestep_sim::command::{Findings, Listener, Search, new_seed};
 
 use crate::args::TestArgs;
+use crate::ending::Ending;
 use crate::files::Files;
 use crate::report::{Report, Shard};
-use crate::terminal::{counted, note, print};
+use crate::terminal::{counted, note};
 use crate::{Result, signals};
 
 /// Returns the exit code.
@@ -19,15 +20,28 @@ pub(crate) fn run(args: &TestArgs) -> Result<u8> {
     let master_seed = args.seed.or_else(|| args.time.map(|_| new_seed())).unwrap_or(0);
     let (number, count) = args.shard.unwrap_or((1, 1));
     let shard = Shard { number, count, strict: args.strict, ..Shard::default() };
-    let mut report = Report { master_seed: master_seed.to_string(), ..Report::unended(Some(shard.clone())) };
+    let empty = Report {
+        master_seed: master_seed.to_string(),
+        shard: Some(shard),
+        is_strict: args.strict,
+        ..Report::new()
+    };
     let mut files = Files::find(args.project.selection(&args.files));
     if let Ok(files) = &mut files {
         args.report.iter().chain(&args.output).try_for_each(|path| files.hide(path))?;
     }
-    // A wrong path must not cost a search, and the pass of an earlier search must not outlive an error or a signal.
-    report.write(&args.report)?;
-    signals::install()?;
-    let files = files?;
+    let ending = Ending { reports: &args.report, is_verbose: args.verbose };
+    ending.conduct(empty.clone(), || search(args, &files?, master_seed, &empty, &ending))
+}
+
+fn search(
+    args: &TestArgs,
+    files: &Files,
+    master_seed: u64,
+    empty: &Report,
+    ending: &Ending,
+) -> Result<Report> {
+    let (number, count) = args.shard.unwrap_or((1, 1));
     let mut directory = args.output.clone().unwrap_or_else(|| files.default_output());
     let project = files.load()?;
     signals::defer();
@@ -58,30 +72,18 @@ pub(crate) fn run(args: &TestArgs) -> Result<u8> {
         repeat_every: args.repeat_every.map(NonZeroU64::get),
         snapshots: Project::SNAPSHOTS,
     };
-    let findings = search.run(&output, phase_printer(), &|test| project.define(test))?;
-
-    let doubt = if let Verdict::Inconclusive(doubt) = findings.verdict {
-        Some(doubt)
-    } else {
-        signals::is_received().then_some(Doubt::Stopped)
+    let named =
+        Report { project: project.name().to_owned(), replayer: output.replayer.clone(), ..empty.clone() };
+    ending.save(named.clone());
+    let report_of = |findings: Findings| {
+        let mut report = named.clone();
+        let shard = report.shard.get_or_insert_default();
+        shard.regressions = files.regressions().display().to_string();
+        shard.search = (findings.runs > 0 && findings.configuration != 0)
+            .then(|| search_id(&project, &findings, args.seed.or(args.time.is_none().then_some(0))));
+        report.with_findings(findings)
     };
-    let doubt = doubt.map(|doubt| doubt.to_string());
-    let has_failed = findings.verdict == Verdict::Failed;
-    let search = (findings.runs > 0 && findings.configuration != 0)
-        .then(|| search_id(&project, &findings, args.seed.or(args.time.is_none().then_some(0))));
-    report.shard = Some(Shard {
-        search,
-        doubt: doubt.clone(),
-        regressions: files.regressions().display().to_string(),
-        ..shard
-    });
-    let mut report = Report { project: project.name().to_owned(), replayer: output.replayer, ..report }
-        .with_findings(findings);
-    report.notes.extend(doubt.iter().filter(|_| has_failed).map(|doubt| NoteKind::Warning.note(doubt)));
-    report.judge(has_failed, doubt, args.strict);
-    print(&report.text());
-    report.write(&args.report)?;
-    Ok(report.exit_code())
+    Ok(report_of(search.run(&output, phase_printer(), &|test| project.define(test))?))
 }
 
 /// Prints the course of the run without faults. A line that differs from an earlier one only in numbers is left out.

@@ -31,6 +31,9 @@ pub(crate) struct CrashArgs {
     /// Also write the result to a .json, .html or .md file, or as JUnit to an .xml file; can be repeated
     #[arg(long, value_name = "FILE", value_parser = report)]
     pub(crate) report: Vec<PathBuf>,
+    /// After a failure, also print the table of faults
+    #[arg(short, long)]
+    pub(crate) verbose: bool,
     /// The directory for the files of failures
     #[arg(long, value_name = "DIRECTORY", default_value = RESULTS)]
     pub(crate) output: PathBuf,

@@ -30,8 +30,9 @@ use std::time::Instant;
 
 use crate::Result;
 use crate::args::CrashArgs;
+use crate::ending::Ending;
 use crate::report::Report;
-use crate::terminal::{note, print};
+use crate::terminal::note;
 use baseline::Baseline;
 use node::NoVerdict;
 pub(crate) use replay::{is_failure, replay};
@@ -40,17 +41,12 @@ use subject::Subject;
 
 /// Returns the exit code.
 pub(crate) fn run(args: &CrashArgs) -> Result<u8> {
-    // The pass of an earlier search must not outlive an error or a signal.
-    Report::unended(None).write(&args.report)?;
-    let mut report = match search(args) {
+    Ending { reports: &args.report, is_verbose: args.verbose }.conduct(Report::new(), || match search(args) {
         Err(error) if error.is::<NoVerdict>() => {
-            Report { reason: Some(error.to_string()), ..Report::unended(None) }
+            Ok(Report { reason: Some(error.to_string()), ..Report::new() })
         }
-        report => report?,
-    };
-    print(&report.text());
-    report.write(&args.report)?;
-    Ok(report.exit_code())
+        report => report,
+    })
 }
 
 fn search(args: &CrashArgs) -> Result<Report> {

@@ -16,7 +16,7 @@ use super::replay::{RECORD, fingerprint};
 use super::search::{Cause, Results, Tally};
 use crate::Result;
 use crate::args::Fault;
-use crate::report::{self, CrashSummary, Report};
+use crate::report::{self, CrashSummary, Report, Verdict};
 use crate::terminal::{counted, printable};
 
 /// The files of a failure's directory, by name and contents.
@@ -33,7 +33,7 @@ pub(super) fn of_search(
     let record = subject.record(output)?;
     let mut report = Report {
         project: subject.directory.file_name().unwrap_or_default().to_string_lossy().into_owned(),
-        ..Report::unended(None)
+        ..Report::new()
     };
     for fault in results.tallies.keys() {
         let mut causes = results.causes.iter().filter(|((it, _), _)| it == fault).map(|(_, cause)| cause);
@@ -69,11 +69,11 @@ pub(super) fn of_search(
         !has_failed && results.tallies.contains_key(&Fault::PowerCut),
         &mut report.notes,
     );
-    report.notes.extend(results.doubt.iter().filter(|_| has_failed).map(|doubt| Warning.note(doubt)));
     report.runs = results.tallies.values().map(|it| it.states).sum();
     report.failed_runs = results.tallies.values().map(|it| it.bad_states).sum();
     report.crash = Some(summary(&results, report.runs, rule));
-    report.judge(has_failed, results.doubt, false);
+    report.verdict = Verdict::provisional(has_failed);
+    report.reason = results.doubt;
     Ok(report)
 }
 

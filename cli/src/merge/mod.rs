@@ -12,9 +12,10 @@ use samestep_sim::command::{NoteKind, save};
 
 use crate::Result;
 use crate::args::MergeArgs;
+use crate::ending::Ending;
 use crate::files::{read_json, way_from};
 use crate::report::{Cause, Report, VERSION, Verdict};
-use crate::terminal::{counted, note, print};
+use crate::terminal::{counted, note};
 
 /// A report with the path of its file.
 type Input<'a> = (&'a Path, Report);
@@ -26,8 +27,10 @@ pub(crate) fn run(args: &MergeArgs) -> Result<u8> {
     {
         return Err(format!("{} is also an input: choose another name for --report", both.display()).into());
     }
-    // The pass of an earlier merge must not outlive an error.
-    Report::unended(None).write(&args.report)?;
+    Ending { reports: &args.report, is_verbose: args.verbose }.conduct(Report::new(), || merge_files(args))
+}
+
+fn merge_files(args: &MergeArgs) -> Result<Report> {
     let (mut inputs, mut problems) = (Vec::new(), Vec::new());
     for path in &args.reports {
         // A lost machine must not hide the finds of the others.
@@ -43,9 +46,7 @@ pub(crate) fn run(args: &MergeArgs) -> Result<u8> {
     let regressions = args.regressions.clone().unwrap_or_else(|| default_regressions(&inputs));
     let mut merged = merge(inputs, problems, args.strict);
     save_regressions(&mut merged, &regressions);
-    print(&merged.text());
-    merged.write(&args.report)?;
-    Ok(merged.exit_code())
+    Ok(merged)
 }
 
 /// `problems` has the reasons against a pass that are known so far.
@@ -63,8 +64,9 @@ fn merge(mut inputs: Vec<Input>, mut problems: Vec<String>, is_strict: bool) -> 
     });
     merged.notes.extend(problems.iter().map(|problem| NoteKind::Warning.note(problem)));
     let reports = || inputs.iter().map(|(_, report)| report);
-    let is_strict = is_strict || reports().flat_map(|it| &it.shard).any(|shard| shard.strict);
-    merged.judge(reports().any(|it| it.verdict == Verdict::Failed), doubt, is_strict);
+    merged.is_strict = is_strict || reports().flat_map(|it| &it.shard).any(|shard| shard.strict);
+    merged.verdict = Verdict::provisional(reports().any(Report::has_failed));
+    merged.reason = doubt.filter(|_| !merged.has_failed());
     merged
 }
 

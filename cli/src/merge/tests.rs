@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use samestep_sim::command::NoteKind;
 use serde_json::{Value, json};
 
-use crate::report::Report;
+use crate::report::{Report, Verdict};
 
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(128) })]
@@ -63,12 +63,15 @@ fn shard() -> impl Strategy<Value = Report> {
                 "options": options,
                 "combinations": values.iter().map(|it| [*it]).collect::<Value>(),
             },
-            "shard": { "search": "same", "strict": is_strict, "doubt": doubt },
+            "shard": { "search": "same", "strict": is_strict },
         });
         let mut report: Report = serde_json::from_value(fields).unwrap();
         report.notes = notes.into_iter().map(|(kind, number)| kind.note(format!("db{number}"))).collect();
         report.notes.extend(report.evidence.notes());
-        report.judge(!report.causes.is_empty(), doubt, is_strict);
+        report.verdict = Verdict::provisional(!report.causes.is_empty());
+report.reason = doubt;
+report.is_strict = is_strict;
+report.judge();
         report
     })
 }
@@ -82,7 +85,9 @@ fn merge(shards: &[Report]) -> Report {
         shard.count = shards.len();
         (Path::new("shard.json"), report)
     };
-    super::merge((1..).zip(shards).map(input).collect(), Vec::new(), false)
+    let mut merged = super::merge((1..).zip(shards).map(input).collect(), Vec::new(), false);
+    merged.judge();
+    merged
 }
 
 fn causes(report: &Report) -> BTreeSet<(String, usize)> {

@@ -2,7 +2,7 @@
 
 use samestep_sim::command::{self, Findings, PropertyStatus, Tally};
 
-use super::{Cause, Combinations, Known, Property, Report, Status, Strategy};
+use super::{Cause, Combinations, Known, Property, Report, Status, Strategy, Verdict};
 
 impl Report {
     /// Leaves the verdict to [`Self::judge`].
@@ -14,6 +14,12 @@ impl Report {
             (service.clone(), counts.iter().map(|(kind, runs)| (kind.name().to_owned(), *runs)).collect())
         });
         Self {
+            verdict: Verdict::provisional(findings.verdict == command::Verdict::Failed),
+            reason: if let command::Verdict::Inconclusive(doubt) = findings.verdict {
+                Some(doubt.to_string())
+            } else {
+                None
+            },
             runs,
             saved_runs,
             failed_runs,

@@ -54,6 +54,8 @@ pub(crate) struct Report {
     pub(crate) shard: Option<Shard>,
     /// The command that takes a replay line as its last argument.
     pub(crate) replayer: String,
+    #[serde(skip)]
+    pub(crate) is_strict: bool,
     #[serde(flatten, skip_deserializing)]
     pub(crate) crash: Option<CrashSummary>,
 }
@@ -162,6 +164,13 @@ pub(crate) struct Strategy {
     pub(crate) simulated_seconds: u64,
 }
 
+impl Verdict {
+    /// The verdict before [`Report::judge`].
+    pub(crate) const fn provisional(has_failed: bool) -> Self {
+        if has_failed { Self::Failed } else { Self::Inconclusive }
+    }
+}
+
 pub(crate) const fn exit_code(verdict: command::Verdict) -> u8 {
     match verdict {
         command::Verdict::Passed => 0,
@@ -171,22 +180,29 @@ pub(crate) const fn exit_code(verdict: command::Verdict) -> u8 {
 }
 
 impl Report {
-    /// The report of a search that has not ended.
-    pub(crate) fn unended(shard: Option<Shard>) -> Self {
-        let reason = Some(UNENDED.to_owned());
-        let shard = shard.map(|shard| Shard { doubt: reason.clone(), ..shard });
-        Self { version: VERSION, project: "samestep".to_owned(), reason, shard, ..Self::default() }
+    /// The report of a search without any run.
+    pub(crate) fn new() -> Self {
+        Self { version: VERSION, project: "samestep".to_owned(), ..Self::default() }
     }
 
-    /// Sets the verdict.
-    pub(crate) fn judge(&mut self, has_failed: bool, doubt: Option<String>, is_strict: bool) {
-        let of_strict = || self.gap().filter(|_| is_strict).map(|gap| format!("{gap}, and --strict is set"));
-        self.reason = doubt.or_else(of_strict).filter(|_| !has_failed);
-        self.verdict = match self.reason {
-            Some(_) => Verdict::Inconclusive,
-            None if has_failed => Verdict::Failed,
-            None => Verdict::Passed,
-        };
+    /// Sets the verdict. Before, `verdict` says only whether a run has failed, and `reason` has any doubt about a pass.
+    pub(crate) fn judge(&mut self) {
+        if let Some(shard) = &mut self.shard {
+            shard.doubt.clone_from(&self.reason);
+        }
+        if self.has_failed() {
+            let doubt = self.reason.take().map(|doubt| NoteKind::Warning.note(doubt));
+            self.notes.extend(doubt.filter(|doubt| !self.notes.contains(doubt)));
+            return;
+        }
+        let of_strict =
+            self.gap().filter(|_| self.is_strict).map(|gap| format!("{gap}, and --strict is set"));
+        self.reason = self.reason.take().or(of_strict);
+        self.verdict = if self.reason.is_some() { Verdict::Inconclusive } else { Verdict::Passed };
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.verdict == Verdict::Failed
     }
 
     pub(crate) const fn exit_code(&self) -> u8 {
@@ -197,13 +213,13 @@ impl Report {
         }
     }
 
-    /// Writes each file in the format of its extension.
+    /// Writes each file in the format of its extension. An error of one file does not stop the others.
     pub(crate) fn write(&mut self, paths: &[PathBuf]) -> Result<()> {
-        for path in paths {
-            self.write_one(path)
-                .map_err(|error| format!("cannot write the report {}: {error}", path.display()))?;
-        }
-        Ok(())
+        let error_of = |path: &PathBuf| {
+            Some(format!("cannot write the report {}: {}", path.display(), self.write_one(path).err()?))
+        };
+        let errors: Vec<String> = paths.iter().filter_map(error_of).collect();
+        if errors.is_empty() { Ok(()) } else { Err(errors.join("; ").into()) }
     }
 
     fn write_one(&mut self, path: &Path) -> Result<()> {
@@ -369,5 +385,3 @@ fn headline(message: &str) -> String {
 pub(crate) const INCONCLUSIVE: u8 = 3;
 /// Raised when a key is removed or changes its meaning.
 pub(crate) const VERSION: u32 = 1;
-const UNENDED: &str =
-    "the search did not end: it was interrupted, or had an error. Its output has any failures so far";

@@ -2,19 +2,20 @@
 
 use std::fmt::Write as _;
 
+use samestep_sim::command::NoteKind;
 use serde_json::json;
 
 use super::Report;
 use crate::terminal::files_text;
 
 impl Report {
-    pub(crate) fn text(&self) -> String {
+    pub(crate) fn text(&self, is_verbose: bool) -> String {
         let mut text = String::new();
         for (number, cause) in (1..).zip(&self.causes).filter(|(_, cause)| !cause.story.is_empty()) {
             let files = files_text(cause.directory.as_ref().filter(|_| cause.crash.is_none()));
             let _ = write!(text, "\ncause {number} of {}: {}{files}", self.causes.len(), cause.story);
         }
-        let remarks = self.lines(|_| true);
+        let remarks = self.lines(|kind| is_verbose || kind != NoteKind::Detail);
         text.extend(remarks.first().map(|_| '\n'));
         text.extend(remarks.into_iter().map(|line| line + "\n"));
         let (verdict, rest) = self.conclusion();
