@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 
 use samestep_compose::{Project, Selection};
-use samestep_sim::command::Output;
+use samestep_sim::command::{Output, replace_file, with_temporary_file};
 use serde_json::{Value, json};
 
 use crate::Result;
@@ -61,7 +61,7 @@ impl Files {
             )
             .into());
         }
-        self.hidden.push(absolute(path)?);
+        self.hidden.extend([absolute(path)?, absolute(&with_temporary_file(path)[1])?]);
         Ok(())
     }
 
@@ -141,7 +141,7 @@ pub(crate) fn hide_from_failure(failure: &Path, new: &Path) {
     let new = new.display().to_string().into();
     if !hidden.contains(&new) {
         hidden.push(new);
-        let _read_only = fs::write(path, format!("{record:#}\n"));
+        let _read_only = replace_file(&path, &format!("{record:#}\n"));
     }
 }
 

@@ -74,7 +74,6 @@ fn search(
     };
     let named =
         Report { project: project.name().to_owned(), replayer: output.replayer.clone(), ..empty.clone() };
-    ending.save(named.clone());
     let report_of = |findings: Findings| {
         let mut report = named.clone();
         let shard = report.shard.get_or_insert_default();
@@ -83,7 +82,8 @@ fn search(
             .then(|| search_id(&project, &findings, args.seed.or(args.time.is_none().then_some(0))));
         report.with_findings(findings)
     };
-    Ok(report_of(search.run(&output, phase_printer(), &|test| project.define(test))?))
+    let save = &|findings| ending.save(report_of(findings));
+    Ok(report_of(search.run(&output, phase_printer(), save, &|test| project.define(test))?))
 }
 
 /// Prints the course of the run without faults. A line that differs from an earlier one only in numbers is left out.

@@ -235,7 +235,7 @@ impl Report {
             Some("md") => self.markdown(),
             _ => self.to_json(),
         };
-        Ok(fs::write(path, text)?)
+        Ok(command::replace_file(path, &text)?)
     }
 
     /// The first reason why `--strict` refuses a pass.

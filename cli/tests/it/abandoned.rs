@@ -89,6 +89,42 @@ fn a_stopped_search_keeps_its_failures_and_does_not_pass() {
     }
 }
 
+#[test]
+fn a_killed_search_has_saved_the_failure_that_it_announced() {
+    let project = require!(Project::new(&compose("", "")));
+    project.script("main", "mkdir /once; sync; exec sleep infinity");
+    let mut search = start(&project, "test --time 10h --seed 1 --report r.json", " failed: ");
+    search.kill().unwrap();
+    search.wait().unwrap();
+    assert!(project.read("sim-regressions/compose.txt").contains("File exists"));
+    assert!(project.expect("merge r.json", 1, "did not end").contains("File exists"));
+    project.expect("replay sim-failures/1", 1, "File exists");
+}
+
+#[test]
+fn a_report_that_cannot_be_written_spares_the_others() {
+    let project = require!(Project::new(&compose("", "")));
+    project.script("main", "exec sleep infinity");
+    let search = start(&project, "test --time 10h --seed 1 --report a.md --report b.md", "at a time");
+    fs::remove_file(project.path("a.md")).unwrap();
+    fs::create_dir(project.path("a.md")).unwrap();
+    signal("TERM", &search.id().to_string());
+    finish(search, 2);
+    assert!(project.read("b.md").contains("a signal stopped"));
+}
+
+#[test]
+fn a_saved_failure_is_shrunk_only_once() {
+    let project = require!(Project::new(&compose("", "")));
+    project.script("main", "mkdir /once; sync; exec sleep infinity");
+    let searches = ["--shrink 0", "", ""].map(|options| {
+        let text = project.expect(&format!("test --fail-fast {options}"), 1, "File exists");
+        (text.contains("each fault is needed"), project.read("sim-regressions/compose.txt"))
+    });
+    assert_eq!(searches.each_ref().map(|(has_shrunk, _)| *has_shrunk), [false, true, false]);
+    assert!(searches[0].1 != searches[1].1 && searches[1].1 == searches[2].1);
+}
+
 fn compose(keys: &str, settings: &str) -> String {
     format!(
         "services:

@@ -98,6 +98,18 @@ fn shards_divide_the_saved_failures() {
     }
 }
 
+#[test]
+fn a_crash_of_a_merge_leaves_the_old_or_the_new_regression_file() {
+    let project = require!(Project::copy_of("tests/golden/shards"));
+    project.write("sim-regressions/compose.txt", "# An earlier line.\n");
+    let samestep = env!("CARGO_BIN_EXE_samestep");
+    project.expect(
+        &format!("crash --share '{samestep}' -- sh -c '$0 merge 2.json; true' '{samestep}'"),
+        0,
+        "compose.txt",
+    );
+}
+
 /// Searches in two checkouts, and moves their results into `night` of a third.
 fn searched(script: &str) -> Result<Project, Missing> {
     let checkout = || Project::new(COMPOSE).inspect(|project| project.script("main", script));

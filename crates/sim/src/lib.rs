@@ -131,12 +131,11 @@ pub mod runner {
 pub mod command {
     pub use crate::campaign::TYPED_BYTES_MAX;
     pub use crate::campaign::command::evidence::{Original, RunEnd};
+    pub use crate::campaign::command::findings::{Cause, Findings};
     pub use crate::campaign::command::guard::Abandoned;
     pub use crate::campaign::command::replay::{inspect, replay, save};
     pub use crate::campaign::command::worker::Snapshots;
-    pub use crate::campaign::command::{
-        Cause, ExplainedRun, Findings, Output, SAVED_FILE, Search, ShrinkBudget, up,
-    };
+    pub use crate::campaign::command::{ExplainedRun, Output, SAVED_FILE, Search, ShrinkBudget, up};
     pub use crate::campaign::environment::new_seed;
     pub use crate::campaign::search::tally::{StrategyTally, Tally};
     pub use crate::campaign::verdict::{KnownCause, Property, PropertyStatus, Verdict};
@@ -146,7 +145,10 @@ pub mod command {
     pub use crate::failure::note::{Note, NoteKind};
     pub use crate::kernel::fault_log::effects::Effect;
     pub use crate::report::html::{COLOURS, escaped as escape_html};
-    pub use crate::report::{ExportedDisk, Shortfalls, prepare_export, write_entries};
+    pub use crate::report::{
+        ExportedDisk, Shortfalls, prepare_export, replace_file, with_temporary_file, write_entries,
+        write_failure,
+    };
     pub use crate::run::inspection::Inspection;
     pub use crate::run::listener::{Listener, LogLine};
     pub use crate::scenario::date::Date;

@@ -3,47 +3,43 @@
 
 pub(crate) mod crash;
 pub(crate) mod evidence;
+pub(crate) mod findings;
 pub(crate) mod guard;
 mod message;
 mod pool;
 pub(crate) mod replay;
 pub(crate) mod worker;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use xxhash_rust::xxh3::xxh3_64;
-
 use crate::campaign::check::{COMPARE_EVERY, SHRINK_RUNS_MAX, test_scenario};
 use crate::campaign::environment::{TestName, seed_of_shard};
-use crate::campaign::failure_text::{notes, reach, unused_faults_text, warnings, warnings_text};
+use crate::campaign::failure_text::{warnings, warnings_text};
 use crate::campaign::parallel::jobs_of_machine;
 use crate::campaign::progress::{print_now, with_reports_of_long_runs};
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::{Replay, regressions};
-use crate::campaign::run_report::{explain, request_with_events};
+use crate::campaign::run_report::request_with_events;
 use crate::campaign::search::outlines::{Lengths, OWN_STARTS_FIRST, Obstacle};
-use crate::campaign::search::tally::Tally;
 use crate::campaign::stopwatch::WallTimer;
-use crate::campaign::verdict::{KnownCause, Property, Verdict};
-use crate::campaign::{
-    self, CAUSES_SHOWN_MAX, CampaignPlan, CampaignReport, FailedRun, IterationControl, Prelude,
-    TYPED_BYTES_MAX,
-};
+use crate::campaign::verdict::Verdict;
+use crate::campaign::{self, CampaignPlan, CampaignReport, IterationControl, Prelude, TYPED_BYTES_MAX};
 use crate::failure::Failure;
-use crate::failure::known::entry_for;
 use crate::failure::limit::{Limit, is_stop_requested};
 use crate::failure::note::Note;
 use crate::failure::stuck::with_watch;
-use crate::report::{Explanation, FailureDirectory, counted};
+use crate::report::{Explanation, FailureDirectory, counted, write_failure};
 use crate::run::listener::Listener;
 use crate::run::request::{Outcome, Request, Scenario};
 use crate::scenario::Test;
 use crate::scenario::cluster::with_causes;
-use crate::scenario::supervisor::evidence::{Doubt, Evidence};
+use crate::scenario::supervisor::evidence::Doubt;
+use findings::{Cause, Findings, Keeper};
 use guard::{Abandoned, Guard};
 use pool::Pool;
 use worker::Snapshots;
@@ -88,75 +84,6 @@ pub struct Output {
     pub files: Vec<(String, String)>,
 }
 
-/// The results of a search.
-#[derive(Debug)]
-pub struct Findings {
-    /// The result.
-    pub verdict: Verdict,
-    /// Number of runs. The run without faults counts only if it has a failure, known or not.
-    pub runs: usize,
-    /// Number of those that repeat saved failures.
-    pub saved_runs: usize,
-    /// Number of those with a failure that is not known.
-    pub failed_runs: usize,
-    /// Whether the system becomes ready, and then fails without any fault.
-    pub fails_without_faults: bool,
-    /// The causes that are not known.
-    pub causes: Vec<Cause>,
-    /// The runs that the host could not complete. They are not among `runs`.
-    pub abandoned: Vec<Abandoned>,
-    /// The known ones, by their texts.
-    pub known: BTreeMap<String, KnownCause>,
-    /// The checks that succeeded, and the settings that runs had.
-    pub evidence: Evidence,
-    /// The servers that died by a signal before any fault, each with its number.
-    pub signalled: BTreeMap<String, i32>,
-    /// The assertions that programs have declared or executed, and the test commands.
-    pub properties: Vec<Property>,
-    /// Warnings, and the work of the median run.
-    pub notes: Vec<Note>,
-    /// A hash of the services and their faults, without the date.
-    pub configuration: u64,
-    /// The counters.
-    pub tally: Tally,
-}
-
-/// The failures of a search that have one cause.
-#[derive(Debug)]
-pub struct Cause {
-    /// The first of them.
-    pub run: ExplainedRun,
-    /// Their number.
-    pub count: usize,
-    /// The text for `x-samestep.known`. `None` if the system never became ready, or if the failure names nothing.
-    pub known_entry: Option<String>,
-    /// A hash that each search gives this cause.
-    pub id: u64,
-    /// The number of its first run, from 1.
-    pub first_run: usize,
-    /// Number of faults in its story.
-    pub faults: usize,
-    /// Whether the search has added it to the regression file.
-    pub is_added: bool,
-}
-
-impl Cause {
-    fn new(run: ExplainedRun, cause: &str, report: &CampaignReport) -> Self {
-        let count =
-            report.causes.get(cause).unwrap_or(&0) + report.other_tests.get(cause).map_or(0, |it| it.runs);
-        let first_run = report.first_runs.get(cause).copied().unwrap_or(1);
-        Self {
-            run,
-            count: count.max(1),
-            known_entry: None,
-            id: xxh3_64(cause.as_bytes()),
-            first_run,
-            faults: 0,
-            is_added: false,
-        }
-    }
-}
-
 /// One run with its report.
 #[derive(Debug)]
 pub struct ExplainedRun {
@@ -172,17 +99,19 @@ pub struct ExplainedRun {
     pub changes: Vec<Note>,
     /// The report for a terminal.
     pub text: String,
-    /// The directory of its files. `None` if there are too many causes, or if the text ends with an error.
+    /// The directory of its files. `None` if there are too many causes, or if it cannot be created.
     pub directory: Option<PathBuf>,
 }
 
 impl Search {
     /// Makes the run without faults, whose output goes to `listener`. If its system becomes ready, runs the search, and
-    /// prints its progress. The process should have no other thread, because it forks its workers.
+    /// prints its progress. `save` gets the results so far after each find. The process should have no other thread,
+    /// because it forks its workers.
     pub fn run(
         self,
         output: &Output,
         listener: Listener,
+        save: &dyn Fn(Findings),
         define: &(dyn Fn(&mut Test) + Sync),
     ) -> Result<Findings, Box<dyn Error>> {
         let saved = regressions::read_lines(&self.regressions)
@@ -226,6 +155,12 @@ impl Search {
             let fails_without_faults = start.failure().is_some();
             let signalled: Vec<_> =
                 start.summary.iter().flat_map(|it| it.evidence.signalled.clone()).collect();
+            let keeper = RefCell::new(Keeper { output, directory, causes: BTreeMap::new() });
+            let findings = |report: &CampaignReport, wants_stories: bool| {
+                let findings = keeper.borrow_mut().update(report, wants_stories.then_some(scenario));
+                Findings { fails_without_faults, configuration, ..findings }
+            };
+            let save = &|report: &CampaignReport, wants_stories| save(findings(report, wants_stories));
             let search = |without_faults| {
                 campaign::run_after(
                     &plan,
@@ -235,6 +170,7 @@ impl Search {
                         lengths: lengths.clone(),
                         shard,
                         stopwatch: &scenario.stopwatch,
+                        save,
                     }),
                 )
             };
@@ -247,12 +183,7 @@ impl Search {
                 evidence.signalled.extend(signalled);
             }
             let (is_stopped, abandoned) = (is_stop_requested(), scenario.end_search());
-            Findings {
-                fails_without_faults,
-                configuration,
-                ..Findings::explained(&report, scenario, output, directory)
-            }
-            .with_abandoned(abandoned, is_stopped)
+            findings(&report, true).with_abandoned(abandoned, is_stopped)
         }))
     }
 
@@ -279,90 +210,6 @@ impl Search {
             check_every: self.repeat_every.unwrap_or(COMPARE_EVERY),
             process: None,
             only: None,
-        }
-    }
-}
-
-impl Findings {
-    /// Also writes the files of the causes.
-    fn explained(
-        report: &CampaignReport,
-        scenario: &dyn Scenario,
-        output: &Output,
-        directory: &FailureDirectory,
-    ) -> Self {
-        let unused_faults = unused_faults_text(report);
-        let mut failures_by_cause: BTreeMap<&String, Vec<String>> = BTreeMap::new();
-        for run in &report.failed {
-            failures_by_cause.entry(&run.cause).or_default().push(run.label.headline_of(&run.failures[0]));
-        }
-        let cause = |(index, run): (usize, &FailedRun)| {
-            let failures = run.shrunk.as_ref().map_or(&run.failures, |shrunk| &shrunk.failures);
-            let mut explained = ExplainedRun {
-                saved: Some(run.saved().to_string()),
-                ..ExplainedRun::new(failures.first(), run.line())
-            };
-            if index < CAUSES_SHOWN_MAX {
-                explain(scenario, run, |parts, explanation| {
-                    explained.text =
-                        [parts.heading.as_str(), &explanation.brief(), &parts.disk_model].concat();
-                    explained.write(&(parts.whole() + &unused_faults), explanation, output, directory);
-                });
-            }
-            let known_entry =
-                entry_for(&run.failures[0], &run.label, &run.cause, &failures_by_cause[&run.cause]);
-            Cause {
-                known_entry,
-                faults: run.facts.as_ref().map_or(0, |facts| facts.faults),
-                is_added: !run.is_saved && index < CAUSES_SHOWN_MAX,
-                ..Cause::new(explained, &run.cause, report)
-            }
-        };
-        let mut causes: Vec<Cause> =
-            report.failed.iter().filter(|run| run.is_first).enumerate().map(cause).collect();
-        for (cause, test) in
-            report.other_tests.iter().filter(|(cause, _)| !report.causes.contains_key(*cause))
-        {
-            let run = ExplainedRun::new(Some(&test.failure), test.replay.to_string());
-            causes.push(Cause {
-                known_entry: entry_for(&test.failure, &test.label, cause, &[]),
-                ..Cause::new(run, cause, report)
-            });
-        }
-        let reach = reach(report, "--runs or --time").filter(|_| report.failed.is_empty());
-        let mut notes = notes(report);
-        notes.extend([report.work.lengths(), report.work.note(), reach].into_iter().flatten());
-        Self { causes, notes, ..Self::of(report) }
-    }
-
-    /// Only a failure outweighs an abandoned run, or a request to stop.
-    fn with_abandoned(self, abandoned: Vec<Abandoned>, is_stopped: bool) -> Self {
-        let verdict = match self.verdict {
-            Verdict::Failed => Verdict::Failed,
-            _ if is_stopped => Verdict::Inconclusive(Doubt::Stopped),
-            _ if !abandoned.is_empty() => Verdict::Inconclusive(Doubt::Abandoned),
-            other => other,
-        };
-        Self { verdict, abandoned, ..self }
-    }
-
-    /// The findings without causes and notes.
-    fn of(report: &CampaignReport) -> Self {
-        Self {
-            verdict: report.verdict(),
-            runs: report.runs,
-            saved_runs: report.saved_runs,
-            failed_runs: report.failed_runs(),
-            signalled: report.evidence.iter().flat_map(|evidence| evidence.signalled.clone()).collect(),
-            fails_without_faults: false,
-            causes: Vec::new(),
-            abandoned: Vec::new(),
-            known: report.known.clone(),
-            evidence: report.whole_evidence().unwrap_or_default(),
-            properties: report.properties(),
-            notes: Vec::new(),
-            configuration: 0,
-            tally: report.tally.clone(),
         }
     }
 }
@@ -394,6 +241,14 @@ pub fn up(
 }
 
 impl Output {
+    fn command(&self, line: &str) -> String {
+        if line.len() <= TYPED_BYTES_MAX {
+            self.test().replay_command(line)
+        } else {
+            format!("{} DIRECTORY_OF_THIS_FILE", self.replayer)
+        }
+    }
+
     fn test(&self) -> TestName {
         TestName::of_command(self.replayer.clone())
     }
@@ -420,21 +275,33 @@ impl ExplainedRun {
         output: &Output,
         directory: &FailureDirectory,
     ) {
-        let command = if self.line.len() <= TYPED_BYTES_MAX {
-            output.test().replay_command(&self.line)
-        } else {
-            format!("{} DIRECTORY_OF_THIS_FILE", output.replayer)
-        };
-        let mut files =
-            explanation.files(&format!("{report}  reproduce with: {command}\n"), &self.line, &command);
+        let files = explanation.attachments(&self.line, &output.command(&self.line));
+        self.write_files(&[report, &explanation.changed_files_text()].concat(), files, output, directory);
+    }
+
+    /// Creates the directory of the run, unless it has one. Returns whether all files were written.
+    fn write_files(
+        &mut self,
+        report: &str,
+        attachments: Vec<(String, String)>,
+        output: &Output,
+        parent: &FailureDirectory,
+    ) -> bool {
+        // A full disk must not keep the files for a replay from being written, so they come first.
+        let mut files = output.files.clone();
         files.extend(self.saved.iter().map(|saved| (SAVED_FILE.to_owned(), format!("{saved}\n"))));
-        files.extend_from_slice(&output.files);
-        match directory.try_write(&files) {
-            Ok(path) => self.directory = Some(path),
-            Err(error) => {
-                _ = writeln!(self.text, "  cannot write to {}: {error}", output.directory.display());
-            }
-        }
+        files.push((
+            "report.txt".to_owned(),
+            format!("{report}  reproduce with: {}\n", output.command(&self.line)),
+        ));
+        files.extend(attachments);
+        let directory = self.directory.take().map_or_else(|| parent.create_next(), Ok);
+        let written = directory.and_then(|path| write_failure(self.directory.insert(path), &files));
+        written
+            .inspect_err(|error| {
+                _ = writeln!(self.text, "  cannot write to {}: {error}", output.directory.display())
+            })
+            .is_ok()
     }
 }
 

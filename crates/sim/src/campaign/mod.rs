@@ -188,13 +188,19 @@ pub(crate) struct FailedRun {
     is_without_faults: bool,
     /// Such a run is neither saved nor shrunk.
     is_abandoned: bool,
+    /// Whether its report is only provisional.
+    awaits_shrinking: bool,
 }
 
 impl FailedRun {
+    /// The first failure of the run that `replay` selects.
+    fn failure(&self) -> &Failure {
+        &self.shrunk.as_ref().map_or(&self.failures, |shrunk| &shrunk.failures)[0]
+    }
+
     /// Its line of a regression file.
     fn saved(&self) -> Saved {
-        let failures = self.shrunk.as_ref().map_or(&self.failures, |shrunk| &shrunk.failures);
-        Saved::new(self.replay.clone(), self.inputs.clone(), &failures[0].to_string(), self.facts.clone())
+        Saved::new(self.replay.clone(), self.inputs.clone(), &self.failure().to_string(), self.facts.clone())
     }
 
     /// Its name in a report.

@@ -6,6 +6,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use crate::report::replace_file;
 use crate::report::words::file_name;
 
 /// The directory of one test. It has a numbered subdirectory per failure.
@@ -22,11 +23,12 @@ impl FailureDirectory {
     /// For the failures of a search. Removes the earlier failures of the test, unless another search still runs.
     pub(crate) fn for_search(path: PathBuf) -> Self {
         let directory = Self { lock: File::open(&path).ok(), path, prefix: "" };
-        let is_in_use = directory.lock.as_ref().is_some_and(|file| {
-            lock(file, Lock::ExclusiveOrFail).is_err_and(|it| it.kind() == ErrorKind::WouldBlock)
-        });
+        let is_in_use = directory
+            .lock
+            .as_ref()
+            .is_some_and(|file| matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock)));
         let directory = if is_in_use { directory } else { directory.cleared() };
-        let _unless_unsupported = directory.lock.as_ref().map(|file| lock(file, Lock::Shared));
+        let _unless_unsupported = directory.lock.as_ref().map(File::lock_shared);
         directory
     }
 
@@ -59,17 +61,11 @@ impl FailureDirectory {
     /// Returns the directory of the failure.
     pub(crate) fn try_write(&self, files: &[(String, String)]) -> io::Result<PathBuf> {
         let path = self.create_next()?;
-        let mut manifest = File::create_new(path.join(MANIFEST))?;
-        for (name, contents) in files {
-            let mut file = File::create_new(path.join(name))?;
-            writeln!(manifest, "{name}")?;
-            file.write_all(contents.as_bytes())?;
-        }
-        Ok(path)
+        write_failure(&path, files).map(|()| path)
     }
 
     /// Creates the subdirectory with the lowest free number. Concurrent searches never get the same one.
-    fn create_next(&self) -> io::Result<PathBuf> {
+    pub(crate) fn create_next(&self) -> io::Result<PathBuf> {
         fs::create_dir_all(&self.path)?;
         let mut number = 1_u64;
         loop {
@@ -82,28 +78,14 @@ impl FailureDirectory {
     }
 }
 
-/// The ways to call flock(2).
-#[derive(Clone, Copy)]
-pub(crate) enum Lock {
-    Shared,
-    Exclusive,
-    ExclusiveOrFail,
-}
-
-#[cfg(target_os = "linux")]
-pub(crate) fn lock(file: &File, lock: Lock) -> io::Result<()> {
-    use rustix::fs::{FlockOperation, flock};
-    let operation = match lock {
-        Lock::Shared => FlockOperation::LockShared,
-        Lock::Exclusive => FlockOperation::LockExclusive,
-        Lock::ExclusiveOrFail => FlockOperation::NonBlockingLockExclusive,
-    };
-    Ok(flock(file, operation)?)
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(crate) fn lock(_: &File, _: Lock) -> io::Result<()> {
-    Err(ErrorKind::Unsupported.into())
+/// Adds files to the directory of a failure, or replaces them. They are given by name and contents.
+pub fn write_failure(directory: &Path, files: &[(String, String)]) -> io::Result<()> {
+    let mut manifest = File::options().append(true).create(true).open(directory.join(MANIFEST))?;
+    for (name, contents) in files {
+        writeln!(manifest, "{name}")?;
+        replace_file(&directory.join(name), contents)?;
+    }
+    Ok(())
 }
 
 /// Removes the files in the manifest, and then the directory if it is empty. Keeps a directory that the user renamed.
@@ -114,7 +96,7 @@ fn remove_failure(path: &Path) -> io::Result<()> {
     }
     let manifest = fs::read_to_string(path.join(MANIFEST))?;
     for name in manifest.lines().filter(|name| Path::new(name).file_name() == Some(name.as_ref())) {
-        let _ = fs::remove_file(path.join(name));
+        let _ = [name, &format!(".{name}.new")].map(|name| fs::remove_file(path.join(name)));
     }
     fs::remove_file(path.join(MANIFEST))?;
     fs::remove_dir(path)

@@ -108,10 +108,19 @@ impl<'a> Explanation<'a> {
     /// The names and contents of the files of a failure's directory. `text` is the whole report, `line` the replay
     /// line, and `command` the command that reproduces the run.
     pub(crate) fn files(&self, text: &str, line: &str, command: &str) -> Vec<(String, String)> {
+        let report = ("report.txt".to_owned(), text.to_owned() + &self.changed_files_text());
+        [report].into_iter().chain(self.attachments(line, command)).collect()
+    }
+
+    pub(crate) fn changed_files_text(&self) -> String {
+        changed_files_text(&self.timeline.story)
+    }
+
+    /// The files beside `report.txt`.
+    pub(crate) fn attachments(&self, line: &str, command: &str) -> Vec<(String, String)> {
         let logs: Vec<String> =
             file_names(&self.outcome.nodes).iter().map(|name| format!("{name}.log")).collect();
         let mut files = vec![
-            ("report.txt".to_owned(), text.to_owned() + &changed_files_text(&self.timeline.story)),
             ("report.json".to_owned(), format!("{:#}\n", self.json(line, command, &logs))),
             ("timeline.html".to_owned(), self.timeline.to_html()),
         ];
@@ -154,6 +163,16 @@ impl<'a> Explanation<'a> {
             "nodes": nodes.iter().zip(logs).map(|(name, log)| json!({ "name": name, "log": log })).collect::<Vec<_>>(),
         })
     }
+}
+
+/// The `report.json` of a run that was not repeated yet. It is enough for a replay.
+pub(crate) fn unexplained_json(seed: u64, failure: &Failure, line: &str, command: &str) -> (String, String) {
+    let json = json!({
+        "version": JSON_VERSION, "seed": seed.to_string(), "replay": line, "command": command,
+        "failure": { "kind": failure.kind(), "message": failure.to_string(), "checked_at": null },
+        "later_failures": [], "ended_at_ns": 0, "events": 0, "story": [], "decisions": [], "last_output": {}, "nodes": [],
+    });
+    ("report.json".to_owned(), format!("{json:#}\n"))
 }
 
 /// Raised when a key of `report.json` is removed or changes its meaning.

@@ -10,15 +10,18 @@ mod last_steps;
 mod mark;
 mod output;
 mod perfetto;
+mod replace;
 mod story;
 mod timeline;
 mod words;
 
 pub(crate) use advice::Advice;
-pub(crate) use directory::{FailureDirectory, Lock, default_root, directory_name, lock};
-pub(crate) use explanation::Explanation;
+pub use directory::write_failure;
+pub(crate) use directory::{FailureDirectory, default_root, directory_name};
+pub(crate) use explanation::{Explanation, unexplained_json};
 pub use export::{ExportedDisk, Shortfalls, prepare_export, write_entries};
 pub(crate) use export::{export, exported_disks};
+pub use replace::{replace_file, with_temporary_file};
 pub use timeline::Timeline;
 pub(crate) use words::counted;
 

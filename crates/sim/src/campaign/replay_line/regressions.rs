@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::campaign::replay_line::saved::{Saved, without_comment};
 use crate::campaign::replay_line::{Replay, ReplayParseError};
-use crate::report::{Lock, lock};
+use crate::report::replace_file;
 
 /// A regression file could not be used.
 #[derive(Debug, thiserror::Error)]
@@ -54,7 +54,7 @@ pub(in crate::campaign) fn add(path: &Path, saved: &Saved) -> Result<bool, Regre
         text.push('\n');
     }
     text.push_str(&line_of(saved, &text));
-    write(path, &text)?;
+    replace_file(path, &text)?;
     Ok(true)
 }
 
@@ -77,7 +77,7 @@ pub(in crate::campaign) fn replace(
             replaced.push_str(line);
         }
     }
-    Ok(write(path, &replaced)?)
+    Ok(replace_file(path, &replaced)?)
 }
 
 /// Creates the file's directory, and keeps other threads and processes from changing the file.
@@ -85,7 +85,7 @@ fn exclude_others(path: &Path) -> io::Result<impl Sized> {
     let of_threads = CHANGES.lock().unwrap_or_else(PoisonError::into_inner);
     let directory = path.parent().filter(|it| *it != Path::new("")).unwrap_or(Path::new("."));
     fs::create_dir_all(directory)?;
-    Ok((of_threads, fs::File::open(directory).ok().filter(|file| lock(file, Lock::Exclusive).is_ok())))
+    Ok((of_threads, fs::File::open(directory).ok().filter(|file| file.lock().is_ok())))
 }
 
 /// The text of the file, or `None` if there is no file. Its lines end with LF or CRLF.
@@ -120,18 +120,6 @@ fn line_of(saved: &Saved, text: &str) -> String {
     format!("{saved}{}", if text.contains("\r\n") { "\r\n" } else { "\n" })
 }
 
-/// Replaces the file atomically. If this fails, such as on a full disk, leaves no other file.
-#[expect(clippy::disallowed_methods, reason = "makes the name of a temporary file unique")]
-fn write(path: &Path, text: &str) -> io::Result<()> {
-    let new = path.with_extension(format!("{}.new", std::process::id()));
-    let written = fs::write(&new, text).and_then(|()| fs::rename(&new, path));
-    if written.is_err() {
-        // The first error matters.
-        let _removed = fs::remove_file(&new);
-    }
-    written
-}
-
 /// Held while a file is read and written, because the tests of a process can share one.
 static CHANGES: Mutex<()> = Mutex::new(());
 
@@ -139,7 +127,7 @@ const HEAD: &str = "# Runs that failed once, and are run before all others. Comm
 
 #[cfg(test)]
 mod tests {
-    use super::{RegressionsError, Saved, add, read, replace, write};
+    use super::{RegressionsError, Saved, add, read, replace};
     use crate::campaign::replay_line::Replay;
     use crate::campaign::replay_line::inputs::Inputs;
 
@@ -206,16 +194,6 @@ mod tests {
             }
         });
         assert_eq!(read(&path).unwrap().len(), 160);
-    }
-
-    /// A file cannot replace a directory.
-    #[test]
-    fn a_failed_write_leaves_no_partial_output() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("taken.txt");
-        std::fs::create_dir(&path).unwrap();
-        write(&path, "7\n").unwrap_err();
-        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 
     #[test]

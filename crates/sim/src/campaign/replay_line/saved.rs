@@ -34,6 +34,9 @@ pub(crate) struct Facts {
     pub(crate) failed_starts: Option<usize>,
     /// Whether the failure is a difference between two runs. Release 0.1.1 did not record that.
     diverged: Option<bool>,
+    /// Whether the search ended before it had shrunk the run. The next search then does that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) unshrunk: bool,
     #[serde(flatten)]
     members: Members,
     samestep: String,
@@ -52,6 +55,7 @@ impl Facts {
             hash: format!("{:016x}", report.hash),
             faults: report.fault_count,
             failed_starts: None,
+            unshrunk: false,
             diverged: Some(matches!(outcome.failure(), Some(Failure::Divergence(_)))),
             members: summary.map(|it| it.members.clone()).unwrap_or_default(),
             samestep: env!("CARGO_PKG_VERSION").to_owned(),
@@ -59,6 +63,12 @@ impl Facts {
             images: summary.map(|it| it.images.clone()).unwrap_or_default(),
             escapes: report.diagnostics.uncontrolled.clone(),
         })
+    }
+
+    /// Takes the results of shrinking from the saved line that this run has repeated, if there is one.
+    pub(crate) fn inherit(&mut self, saved: Option<&Self>) {
+        self.unshrunk = saved.is_none_or(|it| it.unshrunk);
+        self.failed_starts = saved.and_then(|it| it.failed_starts);
     }
 
     /// The facts of the machine that are different `now`.

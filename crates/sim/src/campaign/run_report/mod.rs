@@ -26,7 +26,7 @@ pub(super) fn run_text(
     directory: Option<&FailureDirectory>,
 ) -> String {
     explain(scenario, run, |parts, explanation| {
-        let mut output = parts.whole();
+        let mut output = heading(run) + &parts.whole();
         let command = test.replay_command(&run.short_line());
         let _ = writeln!(output, "  reproduce with: {command}");
         if run.short_line() != run.line() {
@@ -50,19 +50,18 @@ pub(super) fn explain<R>(
     let mut outcome = scenario.run(&request);
     let known = run.shrunk.as_ref().map_or(&run.failures, |shrunk| &shrunk.failures);
     let is_divergence = matches!(known.first(), Some(Failure::Divergence(_)));
-    let mut heading = heading(run);
     let is_partial = outcome.abandoned().is_some() || run.is_abandoned;
     let ends_early = is_partial && !run.is_abandoned;
-    if ends_early {
-        heading.push_str(
-            "  the repetition for this report was cut short: replay the run for its faults and logs\n",
-        );
+    let caveat = if ends_early {
+        "  the repetition for this report was cut short: replay the run for its faults and logs\n"
     } else if is_partial {
-        heading.push_str("  this report has only a part of the run\n");
+        "  this report has only a part of the run\n"
     } else if outcome.report.hash != run.hash && !is_divergence {
-        heading.push_str("  the run differed when it was repeated for this report\n");
         compare_with_repetitions(scenario, &request, &mut outcome, SEARCH_ATTEMPTS, None);
-    }
+        "  the run differed when it was repeated for this report\n"
+    } else {
+        ""
+    };
     let failures = if is_divergence || is_partial || outcome.failure().is_none() {
         known
     } else {
@@ -71,26 +70,27 @@ pub(super) fn explain<R>(
     let mut explanation = Explanation::new(&outcome, failures);
     explanation.ends_early = ends_early;
     let again = |keep| scenario.run(&Request { keep, ..request.clone() });
-    let mut body = explanation.text((!is_partial && is_worth_source_lines(&outcome)).then_some(&again));
+    let wants_lines = !is_partial && !run.awaits_shrinking && is_worth_source_lines(&outcome);
+    let mut body = explanation.text(wants_lines.then_some(&again));
     let _ = writeln!(body, "  ended at {}, event {}", outcome.report.ended_at, outcome.report.events);
     let disk_model = disk_model_text(scenario, &run.replay, &outcome, run.shrunk.is_some() && !is_partial);
-    finish(Parts { heading, body, disk_model }, &explanation)
+    finish(Parts { caveat, body, disk_model }, &explanation)
 }
 
-/// The report of a run.
+/// The report of a run, without its heading.
 pub(super) struct Parts {
-    pub(super) heading: String,
+    pub(super) caveat: &'static str,
     body: String,
     pub(super) disk_model: String,
 }
 
 impl Parts {
     pub(super) fn whole(self) -> String {
-        self.heading + &self.body + &self.disk_model
+        self.caveat.to_owned() + &self.body + &self.disk_model
     }
 }
 
-fn heading(run: &FailedRun) -> String {
+pub(super) fn heading(run: &FailedRun) -> String {
     let Some(shrunk) = &run.shrunk else { return format!("{}\n", run.name()) };
     let runs = counted(shrunk.runs as usize, "run", "runs");
     let faults = counted(shrunk.faults_before, "fault", "faults");

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use crate::campaign::progress::{Progress, print_now};
 use crate::campaign::replay_line::regressions::{self, RegressionsError};
+use crate::campaign::replay_line::saved::Saved;
 use crate::campaign::replay_line::{Replay, TEXT_BYTES_MAX};
 use crate::campaign::search::Campaign;
 use crate::campaign::shrink::{Limits, Shrunk, shrink_best};
 use crate::campaign::{CAUSES_SHOWN_MAX, FailedRun};
+use crate::failure::cause::key_of_text;
 use crate::failure::limit::is_stop_requested;
 use crate::failure::note::NoteKind;
 use crate::failure::rank::Rank;
@@ -22,8 +24,12 @@ pub(super) struct Causes {
     shown: BTreeMap<String, (usize, bool)>,
     /// Number of causes that have a run without a crash in a first start.
     ordinary: usize,
-    /// The runs with such a crash wait until the search is over: their indices, and whether they came from the user.
-    first_start: Vec<(usize, bool)>,
+    /// The runs with such a crash wait until the search is over.
+    first_start: Vec<usize>,
+    /// The lines of the regression file that this search repeats.
+    pub(super) saved: Vec<Saved>,
+    /// Number of causes when the results were last saved.
+    saved_count: usize,
     /// Time spent on shrinking so far.
     shrinking: Duration,
 }
@@ -35,63 +41,60 @@ impl Causes {
 }
 
 impl Campaign<'_> {
-    /// Adds a failed run to the report. `is_saved` says whether its replay line came from the user.
-    pub(super) fn take_failure(&mut self, mut run: FailedRun, is_saved: bool) {
+    /// Adds a failed run to the report.
+    pub(super) fn take_failure(&mut self, mut run: FailedRun) {
         *self.report.causes.entry(run.cause.clone()).or_default() += 1;
         let shown = self.causes.shown.get(&run.cause).copied();
         run.is_first = shown.is_none_or(|(index, _)| run.rank < self.report.failed[index].rank);
-        match shown {
-            _ if !run.is_first => {}
-            // The cause keeps its position in the report.
-            Some((index, is_explained)) if self.report.failed[index].rank != Rank::FirstStart => {
-                if is_explained {
-                    self.explain(&mut run, is_saved);
-                }
-                std::mem::swap(&mut run, &mut self.report.failed[index]);
-                run.is_first = false;
+        // The cause keeps its position in the report.
+        let replaced =
+            shown.filter(|(index, _)| run.is_first && self.report.failed[*index].rank != Rank::FirstStart);
+        if let Some((index, is_explained)) = replaced {
+            std::mem::swap(&mut run, &mut self.report.failed[index]);
+            run.is_first = false;
+            if is_explained {
+                self.explain(index, false);
             }
-            _ => self.show(&mut run, is_saved),
         }
-        if run.is_first || self.plan.lists_runs || self.report.failed.len() < FAILED_RUNS_KEPT {
+        if run.is_first {
+            self.show(run);
+        } else if self.plan.lists_runs || self.report.failed.len() < FAILED_RUNS_KEPT {
             self.report.failed.push(run);
+        }
+        // The cost of saving grows with the causes, so a search with very many saves them in batches.
+        if self.report.first_runs.len() > self.causes.saved_count + self.causes.saved_count / 64 {
+            self.save_results(false);
         }
     }
 
-    /// Lets `run`, which is the next of the failed runs, represent its cause.
-    fn show(&mut self, run: &mut FailedRun, is_saved: bool) {
+    /// Lets `run` represent its cause.
+    fn show(&mut self, run: FailedRun) {
         let (index, waits) = (self.report.failed.len(), run.rank == Rank::FirstStart);
         let position = if waits {
-            self.causes.first_start.push((index, is_saved));
+            self.causes.first_start.push(index);
             self.causes.first_start.len()
         } else {
             self.causes.ordinary += 1;
             self.causes.ordinary
         };
-        if position <= CAUSES_SHOWN_MAX {
-            self.announce(run);
-        }
         let is_explained = position <= CAUSES_SHOWN_MAX && !waits;
-        if is_explained {
-            self.explain(run, is_saved);
-        }
         if let Some((replaced, _)) = self.causes.shown.insert(run.cause.clone(), (index, is_explained)) {
             self.report.failed[replaced].is_first = false;
+        }
+        self.report.failed.push(run);
+        if is_explained {
+            self.explain(index, true);
+        } else if position <= CAUSES_SHOWN_MAX {
+            self.announce(&self.report.failed[index]);
         }
     }
 
     /// Explains the failures after crashes in a first start, with the time for shrinking that the others have left.
     pub(super) fn explain_first_start_failures(&mut self) {
-        let mut failed = std::mem::take(&mut self.report.failed);
-        let mut explained = 0;
-        for (index, is_saved) in std::mem::take(&mut self.causes.first_start) {
-            let run = &mut failed[index];
-            // Callers of `CheckReport::replays` expect that the first line of each cause is shrunk.
-            if (run.is_first || self.plan.lists_runs) && explained < CAUSES_SHOWN_MAX {
-                explained += 1;
-                self.explain(run, is_saved || !run.is_first);
-            }
-        }
-        self.report.failed = failed;
+        let mut indices = std::mem::take(&mut self.causes.first_start);
+        // Callers of `CheckReport::replays` expect that the first line of each cause is shrunk.
+        indices.retain(|index| self.report.failed[*index].is_first || self.plan.lists_runs);
+        indices.into_iter().take(CAUSES_SHOWN_MAX).for_each(|index| self.explain(index, false));
     }
 
     /// Prints a failure at once, so that it is not lost if the search is interrupted.
@@ -108,20 +111,29 @@ impl Campaign<'_> {
         print_now(format_args!("{}: {} failed{after}: {what_failed}{command}", self.plan.name, run.name()));
     }
 
-    /// Saves a run in the regression file. Then shrinks it, and replaces it with the shrunk run.
-    fn explain(&mut self, run: &mut FailedRun, is_saved: bool) {
-        if run.is_abandoned {
-            return;
-        }
-        let file = self.plan.regressions.as_deref().filter(|_| !is_saved);
-        let added = file.filter(|path| {
-            regressions::add(path, &run.saved())
-                .inspect_err(|error| self.note_of_file(path, error))
-                .unwrap_or(false)
-        });
+    /// Saves the failed run at `index`, shrinks it, and measures its rate. A kill loses only the step that it interrupts.
+    fn explain(&mut self, index: usize, is_new: bool) {
         let was_running = self.stopwatch.set_running(!self.is_command);
-        run.shrunk = self.shrink(run).filter(fits_line);
-        if let Some(shrunk) = &run.shrunk {
+        let run = &mut self.report.failed[index];
+        let before = self.causes.saved.iter().find(|it| self.is_command && fails_as_before(run, it));
+        let before = before.and_then(|saved| saved.facts.as_ref());
+        run.awaits_shrinking =
+            !run.is_abandoned && self.plan.shrink_runs_max > 0 && before.is_none_or(|it| it.unshrunk);
+        run.facts.iter_mut().for_each(|facts| facts.inherit(before));
+        let file = self.plan.regressions.as_deref().filter(|_| !run.is_abandoned && run.is_first);
+        let (saved, is_saved, is_in_file) = (run.saved(), run.is_saved, before.is_some());
+        let mut add =
+            |path| regressions::add(path, &saved).inspect_err(|error| self.note_of_file(path, error));
+        let file = file.filter(|path| if is_saved { is_in_file } else { add(path).unwrap_or(false) });
+        self.save_results(false);
+        if is_new {
+            self.announce(&self.report.failed[index]);
+        }
+        self.save_results(true);
+        let shrunk = self.shrink(index).filter(fits_line);
+        let run = &mut self.report.failed[index];
+        run.awaits_shrinking = false;
+        if let Some(shrunk) = shrunk {
             run.replay.seed = shrunk.seed;
             run.replay.tape = run.replay.outline().join(Some(shrunk.tape.clone()));
             run.rank = shrunk.rank;
@@ -129,22 +141,40 @@ impl Campaign<'_> {
             if let Some(facts) = &mut run.facts {
                 facts.hash = format!("{:016x}", shrunk.hash);
                 facts.faults = shrunk.fault_count;
-                facts.failed_starts = (shrunk.is_compose && !run.is_without_faults)
-                    .then(|| self.count_failed_starts(&run.replay, &run.cause))
-                    .flatten();
+                facts.unshrunk = is_stop_requested();
             }
-            if let Some(path) = added
-                && let Err(error) = regressions::replace(path, &run.found, &run.saved())
-            {
-                self.note_of_file(path, &error);
+            let (replay, cause) = (run.replay.clone(), run.cause.clone());
+            let has_rate = shrunk.is_compose && !run.is_without_faults;
+            run.shrunk = Some(shrunk);
+            self.save_change(index, file, &saved.replay);
+            if has_rate {
+                let rate = self.count_failed_starts(&replay, &cause);
+                self.report.failed[index].facts.iter_mut().for_each(|facts| facts.failed_starts = rate);
+                self.save_change(index, file, &replay);
             }
         }
         self.stopwatch.set_running(was_running);
     }
 
-    fn shrink(&mut self, run: &FailedRun) -> Option<Shrunk> {
+    /// Saves the failed run at `index`, whose line in the regression `file` was `before`.
+    fn save_change(&mut self, index: usize, file: Option<&Path>, before: &Replay) {
+        if let Some(path) = file
+            && let Err(error) = regressions::replace(path, before, &self.report.failed[index].saved())
+        {
+            self.note_of_file(path, &error);
+        }
+        self.save_results(true);
+    }
+
+    fn save_results(&mut self, wants_stories: bool) {
+        self.causes.saved_count = self.report.first_runs.len();
+        (self.save)(&self.report, wants_stories && !is_stop_requested());
+    }
+
+    fn shrink(&mut self, index: usize) -> Option<Shrunk> {
+        let run = &self.report.failed[index];
         let time_max = self.plan.shrink_time_max.saturating_sub(self.causes.shrinking);
-        if self.plan.shrink_runs_max == 0 || time_max.is_zero() || is_stop_requested() {
+        if !run.awaits_shrinking || time_max.is_zero() || is_stop_requested() {
             return None;
         }
         let (inner, replay) = (self.scenario, &run.replay);
@@ -172,6 +202,13 @@ impl Campaign<'_> {
     fn note_of_file(&mut self, path: &Path, error: &RegressionsError) {
         self.report.notes.push(NoteKind::Warning.note(format!("{}: {error}", path.display())));
     }
+}
+
+/// Whether `run` repeats this line, with its error and with no more faults. Shrinking it again would gain nothing.
+fn fails_as_before(run: &FailedRun, saved: &Saved) -> bool {
+    saved.replay == run.replay
+        && key_of_text(&saved.message) == key_of_text(&run.saved().message)
+        && saved.facts.as_ref().zip(run.facts.as_ref()).is_some_and(|(then, now)| now.faults <= then.faults)
 }
 
 /// Whether the parser accepts the line of this run, with about 500,000 decisions at most.

@@ -61,6 +61,8 @@ pub(crate) struct Prelude<'a> {
     pub(crate) shard: (usize, usize),
     /// The search lets it run only while it makes new runs.
     pub(crate) stopwatch: &'a Stopwatch,
+    /// Saves the results so far. If its second argument is set, it first repeats new failures for their stories.
+    pub(crate) save: &'a dyn Fn(&CampaignReport, bool),
 }
 
 impl Prelude<'_> {
@@ -90,6 +92,7 @@ pub(crate) fn run_after(
         reached: 0,
         stopwatch: prelude.as_ref().map_or(&whole_time, |prelude| prelude.stopwatch),
         is_command: prelude.is_some(),
+        save: prelude.as_ref().map_or(&|_, _| (), |prelude| prelude.save),
         shard: prelude.as_ref().map_or((1, 1), |prelude| prelude.shard),
         cpu_time: Duration::ZERO,
         causes: Causes::default(),
@@ -116,6 +119,7 @@ struct Campaign<'a> {
     stopwatch: &'a Stopwatch,
     /// Whether the command `samestep` makes the search. It then collects the abandoned runs. They fail a Rust test.
     is_command: bool,
+    save: &'a dyn Fn(&CampaignReport, bool),
     shard: (usize, usize),
     /// The CPU time of the runs so far, without shrinking.
     cpu_time: Duration,
@@ -415,9 +419,10 @@ impl Campaign<'_> {
             cause,
             is_first: false,
             is_abandoned,
+            awaits_shrinking: false,
             rank: report.rank,
         };
-        self.take_failure(run, is_saved);
+        self.take_failure(run);
         if self.plan.stops_at_first_failure { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 

@@ -33,6 +33,7 @@ impl Campaign<'_> {
         for saved in &mut lines {
             saved.adapt(|| members.clone());
         }
+        self.causes.saved.clone_from(&lines);
         let run = |index: usize| {
             let replay = &lines[index].replay;
             // Only a repetition shows a difference between two runs.

@@ -1,0 +1,218 @@
+//! The results of a search. The files of each cause are written when it is found, and again when it changes.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use serde_json::json;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::guard::Abandoned;
+use super::{ExplainedRun, Output};
+use crate::campaign::failure_text::{notes, reach};
+use crate::campaign::run_report::{explain, heading};
+use crate::campaign::search::tally::Tally;
+use crate::campaign::verdict::{KnownCause, Property, Verdict};
+use crate::campaign::{CAUSES_SHOWN_MAX, CampaignReport, FailedRun};
+use crate::failure::known::entry_for;
+use crate::failure::note::Note;
+use crate::report::{FailureDirectory, unexplained_json};
+use crate::run::request::Scenario;
+use crate::scenario::supervisor::evidence::{Doubt, Evidence};
+
+/// The results of a search.
+#[derive(Debug)]
+pub struct Findings {
+    /// The result.
+    pub verdict: Verdict,
+    /// Number of runs. The run without faults counts only if it has a failure, known or not.
+    pub runs: usize,
+    /// Number of those that repeat saved failures.
+    pub saved_runs: usize,
+    /// Number of those with a failure that is not known.
+    pub failed_runs: usize,
+    /// Whether the system becomes ready, and then fails without any fault.
+    pub fails_without_faults: bool,
+    /// The causes that are not known.
+    pub causes: Vec<Cause>,
+    /// The runs that the host could not complete. They are not among `runs`.
+    pub abandoned: Vec<Abandoned>,
+    /// The known ones, by their texts.
+    pub known: BTreeMap<String, KnownCause>,
+    /// The checks that succeeded, and the settings that runs had.
+    pub evidence: Evidence,
+    /// The servers that died by a signal before any fault, each with its number.
+    pub signalled: BTreeMap<String, i32>,
+    /// The assertions that programs have declared or executed, and the test commands.
+    pub properties: Vec<Property>,
+    /// Warnings, and the work of the median run.
+    pub notes: Vec<Note>,
+    /// A hash of the services and their faults, without the date.
+    pub configuration: u64,
+    /// The counters.
+    pub tally: Tally,
+}
+
+/// The failures of a search that have one cause.
+#[derive(Debug)]
+pub struct Cause {
+    /// The first of them.
+    pub run: ExplainedRun,
+    /// Their number.
+    pub count: usize,
+    /// The text for `x-samestep.known`. `None` if the system never became ready, or if the failure names nothing.
+    pub known_entry: Option<String>,
+    /// A hash that each search gives this cause.
+    pub id: u64,
+    /// The number of its first run, from 1.
+    pub first_run: usize,
+    /// Number of faults in its story.
+    pub faults: usize,
+    /// Whether the search has added it to the regression file.
+    pub is_added: bool,
+}
+
+impl Cause {
+    pub(super) fn new(run: ExplainedRun, cause: &str, report: &CampaignReport) -> Self {
+        let count =
+            report.causes.get(cause).unwrap_or(&0) + report.other_tests.get(cause).map_or(0, |it| it.runs);
+        let first_run = report.first_runs.get(cause).copied().unwrap_or(1);
+        Self {
+            run,
+            count: count.max(1),
+            known_entry: None,
+            id: xxh3_64(cause.as_bytes()),
+            first_run,
+            faults: 0,
+            is_added: false,
+        }
+    }
+}
+
+/// Keeps the directories of a search's causes up to date.
+pub(super) struct Keeper<'a> {
+    pub(super) output: &'a Output,
+    pub(super) directory: &'a FailureDirectory,
+    pub(super) causes: BTreeMap<String, Kept>,
+}
+
+/// The contents of the directory of one cause.
+#[derive(Default)]
+pub(super) struct Kept {
+    directory: Option<PathBuf>,
+    /// The replay line of the run whose story, logs and timeline are there.
+    explained: Option<String>,
+    story: String,
+    body: String,
+    written: (String, Option<String>),
+}
+
+impl Keeper<'_> {
+    /// Writes the files that have changed. With a `scenario`, also repeats each new or shrunk run for its story.
+    pub(super) fn update(&mut self, report: &CampaignReport, scenario: Option<&dyn Scenario>) -> Findings {
+        let mut headlines: BTreeMap<&String, Vec<String>> = BTreeMap::new();
+        for run in &report.failed {
+            headlines.entry(&run.cause).or_default().push(run.label.headline_of(&run.failures[0]));
+        }
+        let mut causes = Vec::new();
+        for run in report.failed.iter().filter(|run| run.is_first) {
+            let known_entry = entry_for(&run.failures[0], &run.label, &run.cause, &headlines[&run.cause]);
+            let mut explained = ExplainedRun::new(Some(run.failure()), run.line());
+            explained.saved = Some(run.saved().to_string());
+            let is_shown = causes.len() < CAUSES_SHOWN_MAX;
+            if is_shown {
+                self.write(run, &mut explained, known_entry.as_deref(), scenario);
+            }
+            let faults = run.facts.as_ref().map_or(0, |facts| facts.faults);
+            let is_added = !run.is_saved && is_shown;
+            causes.push(Cause { known_entry, faults, is_added, ..Cause::new(explained, &run.cause, report) });
+        }
+        for (cause, test) in report.other_tests.iter().filter(|(it, _)| !report.causes.contains_key(*it)) {
+            let run = ExplainedRun::new(Some(&test.failure), test.replay.to_string());
+            let known_entry = entry_for(&test.failure, &test.label, cause, &[]);
+            causes.push(Cause { known_entry, ..Cause::new(run, cause, report) });
+        }
+        let reach = reach(report, "--runs or --time").filter(|_| report.failed.is_empty());
+        let mut notes = notes(report);
+        notes.extend([report.work.lengths(), report.work.note(), reach].into_iter().flatten());
+        Findings { causes, notes, ..Findings::of(report) }
+    }
+
+    fn write(
+        &mut self,
+        run: &FailedRun,
+        to: &mut ExplainedRun,
+        entry: Option<&str>,
+        scenario: Option<&dyn Scenario>,
+    ) {
+        let (kept, command) =
+            (self.causes.entry(run.cause.clone()).or_default(), self.output.command(&to.line));
+        let mut files = Vec::new();
+        if let Some(scenario) = scenario.filter(|_| kept.explained.as_ref() != Some(&to.line)) {
+            explain(scenario, run, |parts, explanation| {
+                if !explanation.ends_early {
+                    kept.explained = Some(to.line.clone());
+                    kept.story = [parts.caveat, &explanation.brief(), &parts.disk_model].concat();
+                    kept.body = parts.whole() + &explanation.changed_files_text();
+                    files = explanation.attachments(&to.line, &command);
+                }
+            });
+        }
+        let mut heading = heading(run);
+        if kept.explained.as_ref() != Some(&to.line) {
+            heading += if kept.explained.is_some() { EARLIER_STORY } else { NO_STORY };
+            files.push(unexplained_json(run.replay.seed, run.failure(), &to.line, &command));
+        }
+        to.text = heading.clone() + &kept.story;
+        to.directory = kept.directory.take();
+        // Compose reads `$` as the start of a variable.
+        let entry =
+            entry.map(|it| format!("  entry for `x-samestep.known`: {}\n", json!(it.replace('$', "$$"))));
+        let written = (heading + &kept.body + &entry.unwrap_or_default(), to.saved.clone());
+        if written != kept.written {
+            if to.write_files(&written.0, files, self.output, self.directory) {
+                kept.written = written;
+            } else {
+                kept.explained = None;
+            }
+        }
+        kept.directory.clone_from(&to.directory);
+    }
+}
+
+impl Findings {
+    /// Only a failure outweighs an abandoned run, or a request to stop.
+    pub(super) fn with_abandoned(self, abandoned: Vec<Abandoned>, is_stopped: bool) -> Self {
+        let verdict = match self.verdict {
+            Verdict::Failed => Verdict::Failed,
+            _ if is_stopped => Verdict::Inconclusive(Doubt::Stopped),
+            _ if !abandoned.is_empty() => Verdict::Inconclusive(Doubt::Abandoned),
+            other => other,
+        };
+        Self { verdict, abandoned, ..self }
+    }
+
+    /// The findings without causes and notes.
+    pub(super) fn of(report: &CampaignReport) -> Self {
+        Self {
+            verdict: report.verdict(),
+            runs: report.runs,
+            saved_runs: report.saved_runs,
+            failed_runs: report.failed_runs(),
+            signalled: report.evidence.iter().flat_map(|evidence| evidence.signalled.clone()).collect(),
+            fails_without_faults: false,
+            causes: Vec::new(),
+            abandoned: Vec::new(),
+            known: report.known.clone(),
+            evidence: report.whole_evidence().unwrap_or_default(),
+            properties: report.properties(),
+            notes: Vec::new(),
+            configuration: 0,
+            tally: report.tally.clone(),
+        }
+    }
+}
+
+const NO_STORY: &str =
+    "  the search ended before it wrote the story: replay the run for its faults and logs\n";
+const EARLIER_STORY: &str =
+    "  the search ended early, so this story and the logs are those of an earlier run with this cause\n";
