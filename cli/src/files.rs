@@ -115,7 +115,7 @@ impl Files {
 
     /// Creates the directory for failures.
     pub(crate) fn output(&self, project: &Project, directory: PathBuf) -> Result<Output> {
-        fs::create_dir_all(&directory)
+        create_for_failures(&directory)
             .map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
         let failure = directory.canonicalize()?.join("1");
         let Selection { files, env_files, profiles } = &self.selection;
@@ -131,6 +131,15 @@ impl Files {
             files: vec![(RECORD.to_owned(), format!("{record:#}\n"))],
         })
     }
+}
+
+/// Creates a directory for failures, unless it exists. Git ignores a new one, because logs can have secrets.
+pub(crate) fn create_for_failures(directory: &Path) -> std::io::Result<()> {
+    if directory.is_dir() {
+        return Ok(());
+    }
+    fs::create_dir_all(directory)?;
+    fs::write(directory.join(".gitignore"), "# Samestep has created this directory.\n*\n")
 }
 
 /// Hides a new path from later replays of a failure's directory. A service that mounts the project would see it.

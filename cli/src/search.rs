@@ -10,7 +10,7 @@ use samestep_sim::command::{Findings, Listener, Search, new_seed};
 
 use crate::args::TestArgs;
 use crate::ending::Ending;
-use crate::files::Files;
+use crate::files::{Files, create_for_failures};
 use crate::report::{Report, Shard};
 use crate::terminal::{counted, note};
 use crate::{Result, signals};
@@ -29,6 +29,8 @@ pub(crate) fn run(args: &TestArgs) -> Result<u8> {
     let mut files = Files::find(args.project.selection(&args.files));
     if let Ok(files) = &mut files {
         args.report.iter().chain(&args.output).try_for_each(|path| files.hide(path))?;
+        // A report can be in that directory. The search reports an error later.
+        let _created = create_for_failures(&args.output.clone().unwrap_or_else(|| files.default_output()));
     }
     let ending = Ending { reports: &args.report, is_verbose: args.verbose };
     ending.conduct(empty.clone(), || search(args, &files?, master_seed, &empty, &ending))
@@ -80,7 +82,13 @@ fn search(
         shard.regressions = files.regressions().display().to_string();
         shard.search = (findings.runs > 0 && findings.configuration != 0)
             .then(|| search_id(&project, &findings, args.seed.or(args.time.is_none().then_some(0))));
-        report.with_findings(findings)
+        let mut report = report.with_findings(findings);
+        // These come from the Compose file and the regression file, and not from a run.
+        let notes = report.notes.iter_mut().flat_map(|note| [&mut note.key, &mut note.text]);
+        for text in notes.chain(report.known.iter_mut().map(|known| &mut known.text)) {
+            *text = project.masked(text);
+        }
+        report
     };
     let save = &|findings| ending.save(report_of(findings));
     Ok(report_of(search.run(&output, phase_printer(), save, &|test| project.define(test))?))

@@ -106,6 +106,11 @@ impl Project {
         &self.plan().variables
     }
 
+    /// Replaces the long values of variables with their names.
+    pub fn masked(&self, text: &str) -> String {
+        self.plan().mask.apply(text)
+    }
+
     /// The id of each image and the time of its build, by its name.
     pub fn images(&self) -> BTreeMap<&str, (&str, Option<&str>)> {
         let images = self.variants.plans().flat_map(|plan| plan.images());

@@ -18,6 +18,7 @@ mod known;
 mod manual;
 mod merge;
 mod project;
+mod reports;
 mod saved;
 mod services;
 mod settings;

@@ -142,6 +142,7 @@ pub mod command {
     pub use crate::disk::{ImageEntry, ImageKind, Loss};
     pub use crate::failure::cause::key_of_text;
     pub use crate::failure::limit::stop_when;
+    pub use crate::failure::mask::Mask;
     pub use crate::failure::note::{Note, NoteKind};
     pub use crate::kernel::fault_log::effects::Effect;
     pub use crate::report::html::{COLOURS, escaped as escape_html};

@@ -12,6 +12,8 @@ pub(super) struct Context {
     pub(super) variables: BTreeMap<String, String>,
     /// The names that were looked up in `variables`.
     used: RefCell<BTreeSet<String>>,
+    /// The values that the Compose file does not spell out, each with the name of its variable.
+    pub(super) outside_values: RefCell<BTreeMap<String, String>>,
     expanded_bytes: Cell<usize>,
     /// Each message, with the first location that caused it.
     warnings: RefCell<BTreeMap<String, Location>>,
@@ -26,6 +28,7 @@ impl Context {
         Self {
             variables,
             used: RefCell::default(),
+            outside_values: RefCell::default(),
             expanded_bytes: Cell::new(0),
             warnings: RefCell::default(),
             errors: RefCell::default(),
@@ -40,7 +43,16 @@ impl Context {
 
     /// The value of a variable in the line `at`.
     pub(super) fn variable_at<'a>(&'a self, name: &str, at: &'a Location) -> Option<&'a str> {
-        self.variable(name).or_else(|| at.defaults.get(name).map(String::as_str))
+        self.variable(name)
+            .or_else(|| at.defaults.get(name).map(String::as_str))
+            .inspect(|value| self.note_outside_value(name, value))
+    }
+
+    pub(super) fn note_outside_value(&self, name: &str, value: &str) {
+        let mut values = self.outside_values.borrow_mut();
+        if !values.contains_key(value) {
+            values.insert(value.to_owned(), name.to_owned());
+        }
     }
 
     /// Whether a variable is true, as Go reads a boolean.

@@ -93,6 +93,7 @@ impl Reader<'_> {
                     value.to_owned()
                 }
             };
+            self.context.note_outside_value(name, &value);
             self.variables.insert(name.to_owned(), value);
         }
         Ok(())

@@ -108,10 +108,27 @@ fn read(context: &mut Context, selection: &Selection, choice: &[usize]) -> Resul
     variables.extend(varied.iter().map(|(it, _)| (it.name.clone(), None)));
     // Its default is the name of the directory, which a checkout may change.
     variables.remove(PROJECT_NAME);
+    let mut outside_values = context.outside_values.take();
+    // Reports need the names of the project and its services.
+    let spelled_out = varied.iter().chain(&pinned).flat_map(|(it, _)| &it.written);
+    for value in spelled_out.chain(services.iter().map(|service| &service.name)).chain([&name]) {
+        outside_values.remove(value);
+    }
     let pinned = pinned.into_iter().map(|(it, _)| it.name).collect();
     let varied = varied.into_iter().map(|(it, _)| it).collect();
     let warnings = context.take_warnings();
-    Ok(File { name, directory, separator, services, settings, variables, varied, pinned, warnings })
+    Ok(File {
+        name,
+        directory,
+        separator,
+        services,
+        settings,
+        variables,
+        outside_values,
+        varied,
+        pinned,
+        warnings,
+    })
 }
 
 fn project_name(context: &Context, documents: &[Node], directory: &Path, start: &Location) -> Result<String> {

@@ -22,6 +22,8 @@ pub(crate) struct File {
     pub(crate) settings: Settings,
     /// The variables that the file uses, from the environment or `.env`. An unset one is `None`.
     pub(crate) variables: BTreeMap<String, Option<String>>,
+    /// The values from the environment, `.env` and `env_file`, each with the name of its variable.
+    pub(crate) outside_values: BTreeMap<String, String>,
     /// The variables of `x-samestep.vary`, sorted by name.
     pub(crate) varied: Vec<Varied>,
     /// The names of those that the caller's environment sets, and that are therefore not in `varied`.

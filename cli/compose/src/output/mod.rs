@@ -2,6 +2,7 @@
 
 mod closing;
 mod error_line;
+pub(crate) mod secrets;
 mod suites;
 mod tail;
 #[cfg(test)]

@@ -40,6 +40,7 @@ pub(crate) struct Plan {
     pub(crate) settings: Settings,
     /// The variables that the file uses. An unset one is `None`.
     pub(crate) variables: BTreeMap<String, Option<String>>,
+    pub(crate) mask: samestep_sim::command::Mask,
     /// See [`File::varied`] and [`File::pinned`].
     pub(crate) varied: Vec<Varied>,
     pub(crate) pinned: Vec<String>,
@@ -104,6 +105,7 @@ impl Loader<'_> {
             containers,
             settings: file.settings,
             variables: file.variables,
+            mask: crate::output::secrets::mask(&file.outside_values),
             changes: variants::changes(&file.varied, choice),
             values: variants::values(&file.varied, choice),
             varied: file.varied,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::failure::known::Known;
+use crate::failure::mask::Mask;
 use crate::kernel::NodeId;
 
 #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
@@ -13,6 +14,8 @@ pub(crate) struct Diagnostics {
     pub(crate) warnings: BTreeMap<String, String>,
     #[serde(skip)]
     pub(crate) known: Known,
+    #[serde(skip)]
+    pub(crate) mask: Mask,
     /// The last error that each node handled itself.
     pub(crate) last_errors: BTreeMap<NodeId, String>,
     /// The nodes that restart after an error. Their programs report a crash themselves.
@@ -37,7 +40,7 @@ pub(crate) struct Diagnostics {
 impl Diagnostics {
     pub(crate) fn warn(&mut self, cause: &str, message: &str) {
         if self.warnings.len() < WARNINGS_MAX && !self.warnings.contains_key(cause) {
-            self.warnings.insert(cause.to_owned(), message.to_owned());
+            self.warnings.entry(self.mask.apply(cause)).or_insert_with(|| self.mask.apply(message));
         }
     }
 

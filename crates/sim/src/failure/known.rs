@@ -7,31 +7,33 @@ use std::collections::BTreeMap;
 
 use crate::failure::Failure;
 use crate::failure::cause::{cause_of, panic_location};
+use crate::failure::mask::Mask;
 use crate::failure::record::{Label, Record};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Known {
     /// Each text, with the first failure of the run that contains it.
     pub(crate) hits: BTreeMap<String, Option<Failure>>,
+    mask: Mask,
 }
 
 impl Known {
-    pub(crate) fn new(texts: &[String]) -> Self {
-        Self { hits: texts.iter().map(|text| (text.clone(), None)).collect() }
+    pub(crate) fn new(texts: &[String], mask: Mask) -> Self {
+        Self { hits: texts.iter().map(|text| (text.clone(), None)).collect(), mask }
     }
 
     /// Returns whether the failure is known, and records it if so.
     pub(crate) fn excuse(&mut self, record: &Record) -> bool {
         let mut is_known = false;
-        for (_, first) in self.hits.iter_mut().filter(|(entry, _)| matches(record, entry)) {
-            first.get_or_insert_with(|| record.failure.clone());
+        for (_, first) in self.hits.iter_mut().filter(|(entry, _)| matches(record, entry, &self.mask)) {
+            first.get_or_insert_with(|| self.mask.failure(&record.failure));
             is_known = true;
         }
         is_known
     }
 
     pub(crate) fn has(&self, record: &Record) -> bool {
-        self.hits.keys().any(|entry| matches(record, entry))
+        self.hits.keys().any(|entry| matches(record, entry, &self.mask))
     }
 
     /// A warning for each entry that would excuse this failure by the closing line of its program.
@@ -46,10 +48,12 @@ impl Known {
     }
 }
 
-fn matches(Record { failure, cause, label, former_messages, .. }: &Record, entry: &str) -> bool {
+fn matches(Record { failure, cause, label, former_messages, .. }: &Record, entry: &str, mask: &Mask) -> bool {
+    let (message, headline) = (failure.to_string(), label.headline_of(failure));
     let is_cause = |pattern| cause.clone().unwrap_or_else(|| cause_of(failure)) == pattern;
     (!matches!(failure, Failure::Error { .. }) && entry.strip_prefix(EXACT).is_some_and(is_cause))
-        || matches_text(&failure.to_string(), &label.headline_of(failure), entry)
+        || matches_text(&message, &headline, entry)
+        || matches_text(&mask.apply(&message), &mask.apply(&headline), entry)
         || former_messages.iter().any(|message| matches_text(message, message, entry))
 }
 
@@ -99,6 +103,7 @@ pub(crate) fn entry_for(failure: &Failure, label: &Label, cause: &str, others: &
     let (mut entry, mut offset) = (String::new(), 0);
     for token in tokens(&line).take(TOKENS_MAX) {
         let is_literal = names.iter().any(|name| name.contains(&offset))
+            || entry.rsplit_once("${").is_some_and(|(_, name)| !name.contains(['}', ' ']))
             || ["code ", "signal "].iter().any(|word| entry.ends_with(word));
         let is_value = token.contains(char::is_alphanumeric) && !is_word(token) && !is_literal;
         // Dots and stars beside a gap would be hard to read.
@@ -181,7 +186,7 @@ mod tests {
     }
 
     fn excuses(entry: &str, failure: &Failure) -> bool {
-        Known::new(&[entry.to_owned()]).excuse(&failure.clone().into())
+        Known::new(&[entry.to_owned()], super::Mask::default()).excuse(&failure.clone().into())
     }
 
     #[test]

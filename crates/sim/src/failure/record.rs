@@ -1,6 +1,7 @@
 //! A failure with the facts that its public text does not keep.
 
 use crate::failure::Failure;
+use crate::failure::mask::Mask;
 use crate::kernel::NodeId;
 
 #[derive(Debug)]
@@ -29,6 +30,11 @@ pub(crate) struct Label {
 }
 
 impl Label {
+    pub(crate) fn masked(&self, mask: &Mask) -> Self {
+        let [headline, test] = [&self.headline, &self.test].map(|it| it.as_ref().map(|it| mask.apply(it)));
+        Self { headline, test, ..*self }
+    }
+
     pub(crate) fn headline_of(&self, failure: &Failure) -> String {
         let message = self.headline.clone().unwrap_or_else(|| failure.to_string());
         message.lines().next().unwrap_or_default().trim_end().to_owned()

@@ -11,7 +11,7 @@ use crate::kernel::trace::Keep;
 use crate::report::Timeline;
 use crate::report::decisions::decisions;
 use crate::report::last_steps::last_steps;
-use crate::report::output::{LastLine, NodeOutput, outputs};
+use crate::report::output::{NodeOutput, outputs};
 use crate::report::story::{Entry, changed_files_text, story_text};
 use crate::report::words::{excerpt, file_names, node_name, printable, seconds};
 use crate::run::request::Outcome;
@@ -57,7 +57,7 @@ impl<'a> Explanation<'a> {
             text.push_str(&output.last_text(node_name(&self.outcome.nodes, Some(*node))));
         }
         text.push_str(&self.failures_text());
-        text + &last_steps(self.outcome, &self.timeline, again)
+        self.masked(&(text + &last_steps(self.outcome, &self.timeline, again)))
     }
 
     /// The faults and the failure. Minor faults and other decisions are shown only if few are left, or if the run has no other fault.
@@ -68,10 +68,19 @@ impl<'a> Explanation<'a> {
         let story = &self.timeline.story;
         let major: Vec<Entry> = story.iter().filter(|entry| !entry.is_minor()).cloned().collect();
         if major.iter().all(Entry::is_exit) || self.outcome.report.tape.len() <= FEW_DECISIONS {
-            return story_text(story) + &self.decisions_text() + &self.failures_text();
+            return self.masked(&story_text(story)) + &self.decisions_text() + &self.failures_text();
         }
         let minor = if major.len() < story.len() { "  minor faults: see the report\n" } else { "" };
-        story_text(&major) + minor + &self.failures_text()
+        self.masked(&story_text(&major)) + minor + &self.failures_text()
+    }
+
+    fn masked(&self, text: &str) -> String {
+        self.outcome.report.diagnostics.mask.apply(text)
+    }
+
+    fn with_masked_text(&self, mut entry: Value) -> Value {
+        entry["text"] = self.masked(entry["text"].as_str().unwrap_or_default()).into();
+        entry
     }
 
     fn decisions_text(&self) -> String {
@@ -113,7 +122,7 @@ impl<'a> Explanation<'a> {
     }
 
     pub(crate) fn changed_files_text(&self) -> String {
-        changed_files_text(&self.timeline.story)
+        self.masked(&changed_files_text(&self.timeline.story))
     }
 
     /// The files beside `report.txt`.
@@ -142,7 +151,8 @@ impl<'a> Explanation<'a> {
         let failure = |failure: &Failure| json!({ "kind": failure.kind(), "message": failure.to_string(), "checked_at": self.site_of(failure) });
         let mut last_output = Map::new();
         for (node, output) in &self.outputs {
-            let lines: Vec<Value> = output.last_lines().iter().map(LastLine::to_json).collect();
+            let lines: Vec<Value> =
+                output.last_lines().iter().map(|line| self.with_masked_text(line.to_json())).collect();
             if !lines.is_empty() {
                 last_output.insert(node_name(nodes, Some(*node)).to_owned(), lines.into());
             }
@@ -157,7 +167,7 @@ impl<'a> Explanation<'a> {
             "later_failures": self.failures.iter().skip(1).map(failure).collect::<Vec<_>>(),
             "ended_at_ns": report.ended_at.as_nanos(),
             "events": report.events,
-            "story": self.timeline.story.iter().map(|entry| entry.to_json(nodes)).collect::<Vec<_>>(),
+            "story": self.timeline.story.iter().map(|entry| self.with_masked_text(entry.to_json(nodes))).collect::<Vec<_>>(),
             "decisions": self.decisions,
             "last_output": last_output,
             "nodes": nodes.iter().zip(logs).map(|(name, log)| json!({ "name": name, "log": log })).collect::<Vec<_>>(),

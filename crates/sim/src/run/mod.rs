@@ -309,18 +309,19 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
     for warning in records.iter().flat_map(|it| core.diagnostics.known.warnings(it)) {
         diagnostics.warn(&warning, &warning);
     }
+    let mask = &core.diagnostics.mask;
     RunReport {
         seed: plan.config.seed,
         hash: core.kernel.trace.hash(),
         events: core.kernel.trace.count(),
         polls: core.polls,
         ended_at: core.kernel.now,
-        failures: panics.chain(records.iter().map(|it| it.failure.clone())).collect(),
+        failures: panics.chain(records.iter().map(|it| mask.failure(&it.failure))).collect(),
         cause: records.first().filter(|_| core.panics.is_empty()).and_then(|it| it.cause.clone()),
         label: records
             .first()
             .filter(|_| core.panics.is_empty())
-            .map(|it| it.label.clone())
+            .map(|it| it.label.masked(mask))
             .unwrap_or_default(),
         other_tests: records
             .iter()
@@ -328,8 +329,8 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
             .filter_map(|it| {
                 Some((
                     it.cause.clone().filter(|_| it.label.test.is_some())?,
-                    it.failure.to_string(),
-                    it.label.clone(),
+                    mask.failure(&it.failure).to_string(),
+                    it.label.masked(mask),
                 ))
             })
             .collect(),

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::failure::Failure;
+use crate::failure::mask::Mask;
 use crate::failure::record::Record;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::FaultFamily;
@@ -53,6 +54,8 @@ pub struct Supervision {
     pub checker: Option<String>,
     /// The texts of known causes.
     pub known: Vec<String>,
+    /// Applies to messages and reports, and not to logs.
+    pub mask: Mask,
     /// Sentences about the faults that the file rules out.
     pub untried: Vec<String>,
     /// The failures that a disk can have, each with the indices of its services. No list is empty.

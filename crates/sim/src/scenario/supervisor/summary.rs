@@ -50,7 +50,8 @@ impl Supervisor {
         inner.narrator = Some(node_of(&inner.settings.narrator));
         inner.reference = reference;
         inner.members = Members::of(members);
-        core.diagnostics.known = Known::new(&inner.settings.known);
+        core.diagnostics.known = Known::new(&inner.settings.known, inner.settings.mask.clone());
+        core.diagnostics.mask = inner.settings.mask.clone();
         for text in &inner.settings.changes {
             core.kernel.incident(None, || Happened::Operated(text.clone()));
         }
