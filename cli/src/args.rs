@@ -264,7 +264,7 @@ Exit codes:
   0  passed
   1  a run failed
   2  an error in the arguments, or no report can be read
-  3  inconclusive: a shard is missing, doubled, unfinished, inconclusive, or of another search";
+  3  inconclusive: a shard is missing, doubled, unfinished, inconclusive, of another search, or has run other code";
 
 const UP_HELP: &str = "\
 This is the first run of `samestep test`. The services start, the clients work, and the servers stop.

@@ -1,11 +1,12 @@
 //! The Compose files of a search, and the paths of its results.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 
 use samestep_compose::{Project, Selection};
-use samestep_sim::command::{Output, replace_file, with_temporary_file};
+use samestep_sim::command::{Note, NoteKind, Output, replace_file, with_temporary_file};
 use serde_json::{Value, json};
 
 use crate::Result;
@@ -111,6 +112,43 @@ impl Files {
     pub(crate) fn regressions(&self) -> PathBuf {
         let stem = self.selection.files[0].file_stem().unwrap_or_default().to_string_lossy();
         self.selection.files[0].with_file_name("sim-regressions").join(format!("{stem}.txt"))
+    }
+
+    /// A warning for each regression file whose Compose file is gone, such as after a rename.
+    pub(crate) fn orphaned_regressions(&self) -> Vec<Note> {
+        let own = self.regressions();
+        let files_in = |directory: &Path| -> BTreeSet<PathBuf> {
+            fs::read_dir(directory)
+                .into_iter()
+                .flatten()
+                .flatten()
+                .map(|it| it.path())
+                .filter(|it| it.is_file())
+                .collect()
+        };
+        let mut beside = files_in(self.directory());
+        beside.retain(|it| {
+            it.extension().is_none_or(|it| ["yaml", "yml", "json"].iter().any(|end| it == *end))
+        });
+        // Rust tests keep their files in the same directory.
+        let may_be_of_rust = self.directory().join("Cargo.toml").exists();
+        let is_orphaned = |path: &PathBuf| {
+            let text = String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
+            let is_of_compose = path.file_stem().is_some_and(|it| it.to_string_lossy().contains("compose"))
+                || text.contains(r#""services":[""#);
+            path.extension() == own.extension()
+                && beside.iter().chain([&own]).all(|other| other.file_stem() != path.file_stem())
+                && text.lines().any(|line| line.trim_start().starts_with(char::is_numeric))
+                && (is_of_compose || !may_be_of_rust)
+        };
+        let warning = |path: PathBuf| {
+            let [path, own] = [&path, &own].map(|it| it.display());
+            NoteKind::Warning.note(format!(
+                "the failures in {path} were not run, because no Compose file has that name. \
+                 If you have renamed the Compose file, move these lines to {own}"
+            ))
+        };
+        files_in(&own.with_file_name("")).into_iter().filter(is_orphaned).map(warning).collect()
     }
 
     /// Creates the directory for failures.

@@ -1,5 +1,6 @@
 //! `samestep test`.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::num::{NonZeroU64, NonZeroUsize};
 use std::sync::Mutex;
@@ -13,7 +14,7 @@ use crate::ending::Ending;
 use crate::files::{Files, create_for_failures};
 use crate::report::{Report, Shard};
 use crate::terminal::{counted, note};
-use crate::{Result, signals};
+use crate::{Result, merge, signals};
 
 /// Returns the exit code.
 pub(crate) fn run(args: &TestArgs) -> Result<u8> {
@@ -76,13 +77,17 @@ fn search(
     };
     let named =
         Report { project: project.name().to_owned(), replayer: output.replayer.clone(), ..empty.clone() };
+    let digests = RefCell::default();
     let report_of = |findings: Findings| {
         let mut report = named.clone();
         let shard = report.shard.get_or_insert_default();
         shard.regressions = files.regressions().display().to_string();
+        merge::digests::add(&mut digests.borrow_mut(), &project, &findings.tally.files);
+        shard.files.clone_from(&digests.borrow());
         shard.search = (findings.runs > 0 && findings.configuration != 0)
             .then(|| search_id(&project, &findings, args.seed.or(args.time.is_none().then_some(0))));
         let mut report = report.with_findings(findings);
+        report.notes.extend(files.orphaned_regressions());
         // These come from the Compose file and the regression file, and not from a run.
         let notes = report.notes.iter_mut().flat_map(|note| [&mut note.key, &mut note.text]);
         for text in notes.chain(report.known.iter_mut().map(|known| &mut known.text)) {

@@ -111,6 +111,23 @@ impl Project {
         self.plan().mask.apply(text)
     }
 
+    /// The mounted paths of the machine, each with a name that all checkouts share, such as `db:/app`.
+    pub fn mounts(&self) -> BTreeSet<(PathBuf, &Path)> {
+        let firsts = self.variants.plans().flat_map(|plan| &plan.containers);
+        let mut mounts = BTreeSet::new();
+        for container in firsts.flat_map(|first| once(first).chain(&first.upgrades)) {
+            for (target, bind) in &container.root.binds {
+                if let samestep_guest::service::Bind::Project(source) = bind {
+                    mounts.insert((
+                        format!("{}:{}", container.name, target.display()).into(),
+                        source.as_path(),
+                    ));
+                }
+            }
+        }
+        mounts
+    }
+
     /// The id of each image and the time of its build, by its name.
     pub fn images(&self) -> BTreeMap<&str, (&str, Option<&str>)> {
         let images = self.variants.plans().flat_map(|plan| plan.images());

@@ -1,5 +1,6 @@
 //! `samestep merge`.
 
+pub(crate) mod digests;
 mod shards;
 mod sum;
 #[cfg(test)]
@@ -52,6 +53,7 @@ fn merge_files(args: &MergeArgs) -> Result<Report> {
 /// `problems` has the reasons against a pass that are known so far.
 fn merge(mut inputs: Vec<Input>, mut problems: Vec<String>, is_strict: bool) -> Report {
     problems.extend(shards::check(&mut inputs));
+    problems.extend(digests::conflicts(&inputs));
     let mut merged = sum::of(&inputs);
     for (path, mut cause) in sum::causes(&inputs) {
         cause.directory = find_directory(path, &cause);

@@ -99,6 +99,8 @@ pub(crate) struct Shard {
     pub(crate) doubt: Option<String>,
     /// The path of its regression file.
     pub(crate) regressions: String,
+    /// The digests of the mounted files that its runs have read.
+    pub(crate) files: BTreeMap<String, u32>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

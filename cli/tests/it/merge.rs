@@ -73,18 +73,53 @@ fn only_a_whole_set_of_shards_passes() {
 #[test]
 fn one_shard_is_enough_to_reach_an_assertion() {
     let project = require!(Project::new(COMPOSE));
-    for (shard, holds, code, merged_code) in [(1, false, 3, 3), (2, false, 3, 3), (2, true, 0, 0)] {
-        let assertion = json!({ "message": "retried", "assert_type": "sometimes", "hit": true, "must_hit": true, "condition": holds });
-        project.script(
-            "main",
-            &format!(
-                "echo '{}' >>$ANTITHESIS_OUTPUT_DIR/sdk.jsonl",
-                json!({ "antithesis_assert": assertion })
-            ),
-        );
-        project.expect(&format!("test --strict --runs 2 --shard {shard}/2 --report {shard}.json"), code, "");
-        project.expect("merge 1.json 2.json", merged_code, "");
+    let assertion = json!({ "message": "retried", "assert_type": "sometimes", "hit": true, "must_hit": true, "condition": false });
+    project.script(
+        "main",
+        &format!("echo '{}' >>$ANTITHESIS_OUTPUT_DIR/sdk.jsonl", json!({ "antithesis_assert": assertion })),
+    );
+    for shard in 1..=2 {
+        project.expect(&format!("test --strict --runs 2 --shard {shard}/2 --report {shard}.json"), 3, "");
     }
+    project.expect("merge 1.json 2.json", 3, "\"retried\" never held");
+    project.write("2.json", &project.read("2.json").replace("\"unreached\"", "\"passed\""));
+    assert!(!project.expect("merge 1.json 2.json", 0, "PASSED").contains("retried"));
+}
+
+/// Two writable mounts of one directory get a disk of their own. The server reads `again` only after a restart.
+#[test]
+fn shards_must_have_read_the_same_versions_of_mounted_files() {
+    for mode in ["ro", "rw"] {
+        let project = require!(Project::new(&format!(
+            "services:
+  db: {{command: sh -c 'ls -l /app; mkdir /once || cat /app/again; sync; sleep infinity', volumes: ['./app:/app:{mode}']}}
+  c: {{command: /app/main, volumes: ['./app:/app:{mode}']}}
+x-samestep: {{clients: [c], duration: 3s, date: 2031-07-24}}"
+        )));
+        let search = |shard, changed| {
+            for name in ["main", "again", "unread"] {
+                project.script(&format!("app/{name}"), &format!("sleep 3 # {}", name == changed));
+            }
+            project.expect(&format!("test --runs 8 --shard {shard}/2 --report {shard}.json"), 0, "");
+        };
+        search(1, "");
+        for (changed, code, text) in
+            [("unread", 0, "PASSED"), ("main", 3, "/app/main"), ("again", 3, "/app/again")]
+        {
+            search(2, changed);
+            project.expect("merge 1.json 2.json", code, text);
+        }
+    }
+}
+
+#[test]
+fn a_regression_file_without_its_compose_file_gets_a_warning() {
+    let project = require!(Project::new(COMPOSE));
+    project.script("main", "true");
+    project.write("sim-regressions/stack.txt", "1 # lost\n");
+    project.expect("test --runs 1", 0, "warning: the failures in sim-regressions/stack.txt were not run");
+    project.write("stack.yml", COMPOSE);
+    assert!(!project.expect("test --runs 1", 0, "PASSED").contains("stack"));
 }
 
 #[test]

@@ -144,6 +144,11 @@ pub(crate) fn below<'a>(path: &'a [u8], top: &[u8]) -> Option<&'a [u8]> {
     if rest.is_empty() || top.is_empty() { Some(rest) } else { rest.strip_prefix(b"/") }
 }
 
+/// Whether the entry is in a directory of the project that is mounted.
+pub(crate) fn is_of_project(root: &RootDirectory, path: &[u8]) -> bool {
+    matches!(bind_of(root, path), Some((Bind::Project(_), _)))
+}
+
 /// The innermost bind that has `path`, and the rest of the path.
 fn bind_of<'a>(root: &'a RootDirectory, path: &'a [u8]) -> Option<(&'a Bind, &'a [u8])> {
     root.binds.iter().rev().find_map(|(target, bind)| Some((bind, below(path, target)?)))

@@ -24,6 +24,8 @@ pub(crate) struct Diagnostics {
     pub(crate) servers: BTreeMap<NodeId, Option<String>>,
     /// The digests of the machine's files that the run has read, by name.
     pub(crate) inputs: BTreeMap<String, BTreeSet<u64>>,
+    /// The machine's paths of the executables, and of the mounted files that programs have tried to open.
+    pub(crate) files: BTreeSet<String>,
     /// Things that the seed does not decide.
     pub(crate) uncontrolled: BTreeSet<String>,
     /// The parts of the history, by their names. Empty unless the events were kept.

@@ -211,6 +211,7 @@ impl Simulator for NodeHandle {
 
     fn note_file(&self, path: &Path) {
         FILES.with_borrow_mut(|files| files.as_mut().map(|files| files.insert(path.to_owned())));
+        try_enter(self.world, |core| core.diagnostics.files.insert(path.to_string_lossy().into_owned()));
     }
 
     fn may_signal(&self) -> bool {

@@ -318,6 +318,7 @@ impl Reporter {
 
     pub(super) fn note_input(&mut self, path: Vec<u8>) -> Arc<Inspected> {
         let file = inputs::inspect(&path);
+        inputs::note_file(OsStr::from_bytes(&path).as_ref());
         if self.loaded.insert(path) {
             let (name, contents) = (file.name(), file.contents());
             self.providers.note_input(&name, contents.digest);

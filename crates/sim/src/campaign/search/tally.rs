@@ -1,6 +1,6 @@
 //! Counts the runs of a search by their strategies, and by the faults that have acted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::kernel::fault_log::effects::Effect;
@@ -15,6 +15,8 @@ pub struct Tally {
     pub faults: BTreeMap<String, BTreeMap<Effect, usize>>,
     /// Each run that reached new checks or sequences of disk calls: its number, and their total so far.
     pub behaviours: Vec<[usize; 2]>,
+    /// The machine's files that the runs have read. It has at least the mounted ones.
+    pub files: BTreeSet<String>,
     /// Number of all combinations of varied values.
     pub combinations_max: usize,
 }
@@ -39,7 +41,13 @@ impl Tally {
         }
     }
 
+    pub(super) fn add_files(&mut self, outcome: &Outcome) {
+        let new = outcome.report.diagnostics.files.difference(&self.files);
+        self.files.extend(new.filter(|it| std::path::Path::new(it).is_file()).cloned().collect::<Vec<_>>());
+    }
+
     pub(super) fn add(&mut self, outcome: &Outcome) {
+        self.add_files(outcome);
         let strategy = self.strategies.entry(outcome.strategy.name()).or_default();
         strategy.runs += 1;
         strategy.failed_runs += usize::from(outcome.failure().is_some());

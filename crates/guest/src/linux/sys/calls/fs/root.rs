@@ -63,6 +63,10 @@ pub(super) fn answer(request: &DiskRequest) -> Result<Option<DiskReply>, Errno> 
 /// Opens an entry of the root that stays as it is. Only a regular file has contents. `None` if the disk must open it.
 pub(super) fn open(path: &[u8], flags: OpenFlags) -> Result<Option<(Stat, Contents)>, Errno> {
     let Some(root) = Root::get() else { return Ok(None) };
+    // Shards compare the mounted files that they have read. The disk can have a copy of such a file.
+    if !flags.creates && !flags.truncates && root::is_of_project(&root.0, path) {
+        process::report(Report::File(root::on_machine(&root.0, path).into_os_string().into_vec()));
+    }
     let stat = match root.find(path) {
         Ok(None) => return Ok(None),
         Ok(Some(_)) if flags.creates && flags.is_exclusive => return Err(libc::EEXIST),
