@@ -11,6 +11,7 @@ mod evidence;
 mod files;
 mod gdb;
 mod merge;
+mod progress;
 mod replay;
 mod report;
 mod search;

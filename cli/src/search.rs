@@ -1,17 +1,16 @@
 //! `samestep test`.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::num::{NonZeroU64, NonZeroUsize};
-use std::sync::Mutex;
 
 use samestep_compose::Project;
 use samestep_sim::IterationControl;
-use samestep_sim::command::{Findings, Listener, Search, new_seed};
+use samestep_sim::command::{Doubt, Findings, Search, Verdict, new_seed};
 
 use crate::args::TestArgs;
 use crate::ending::Ending;
 use crate::files::{Files, create_for_failures};
+use crate::progress::{Narration, print_estimate};
 use crate::report::{Report, Shard};
 use crate::terminal::{counted, note};
 use crate::{Result, merge, signals};
@@ -55,13 +54,13 @@ fn search(
     let length =
         args.time.map_or_else(|| counted(runs, "run"), |time| humantime::format_duration(time).to_string());
     note(&format!("{}: searching for {length}, with --seed {master_seed}", project.name()));
-    files.overview(&project).iter().for_each(|line| note(line));
+    let narration = Narration::new(args.verbose);
+    files.overview(&project).into_iter().for_each(|line| narration.add(line));
     if !samestep_guest::tracks_dirty_pages() {
-        note(
-            "  note: large mapped files slow this search, because userfaultfd is denied or Linux is older than 6.7",
+        narration.add(
+"  note: large mapped files slow this search, because userfaultfd is denied or Linux is older than 6.7".to_owned(),
         );
     }
-    note("  the run without faults comes first:");
     let search = Search {
         name: project.name().to_owned(),
         control: args.time.map_or(IterationControl::FixedCount(runs), IterationControl::TimeLimit),
@@ -75,8 +74,16 @@ fn search(
         repeat_every: args.repeat_every.map(NonZeroU64::get),
         snapshots: Project::SNAPSHOTS,
     };
-    let named =
-        Report { project: project.name().to_owned(), replayer: output.replayer.clone(), ..empty.clone() };
+    let named = Report {
+        project: project.name().to_owned(),
+        replayer: output.replayer.clone(),
+        images: project
+            .images()
+            .into_iter()
+            .map(|(name, (id, _))| (project.masked(name), id.to_owned()))
+            .collect(),
+        ..empty.clone()
+    };
     let digests = RefCell::default();
     let report_of = |findings: Findings| {
         let mut report = named.clone();
@@ -96,22 +103,13 @@ fn search(
         report
     };
     let save = &|findings| ending.save(report_of(findings));
-    Ok(report_of(search.run(&output, phase_printer(), save, &|test| project.define(test))?))
-}
-
-/// Prints the course of the run without faults. A line that differs from an earlier one only in numbers is left out.
-fn phase_printer() -> Listener {
-    let seen = Mutex::new(BTreeSet::new());
-    Listener::new(move |line| {
-        if line.node != Project::NARRATOR {
-            return;
-        }
-        let (subject, rest) = line.text.split_once(' ').unwrap_or((line.text, ""));
-        let shape = (subject.to_owned(), rest.replace(char::is_numeric, ""));
-        if seen.lock().is_ok_and(|mut seen| seen.insert(shape)) {
-            note(&format!("  {:>8.3}s  {}", line.time.as_secs_f64(), line.text));
-        }
-    })
+    let begin = &|pace| print_estimate(project.name(), runs, args.time, pace);
+    let findings = search
+        .run(&output, narration.listener(project.clone()), begin, save, &|test| project.define(test))?;
+    if findings.verdict == Verdict::Inconclusive(Doubt::NeverReady) || findings.runs == 0 {
+        narration.print_withheld();
+    }
+    Ok(report_of(findings))
 }
 
 /// A hash of all that the shards of one search have in common.

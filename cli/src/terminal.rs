@@ -57,10 +57,6 @@ pub(crate) fn print_log_line(line: LogLine<'_>) {
 
 /// The files to look at next. Empty if the run has none.
 pub(crate) fn files_text(directory: Option<&impl AsRef<Path>>) -> String {
-    let lines = |directory| {
-        format!(
-            "  timeline: {directory}/timeline.html\n  logs:     {directory}/*.log\n  report:   {directory}/report.txt\n"
-        )
-    };
+    let lines = |directory| format!("  the logs, report.txt and timeline.html are in {directory}\n");
     directory.map(|directory| lines(directory.as_ref().display())).unwrap_or_default()
 }

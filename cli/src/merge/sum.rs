@@ -15,6 +15,9 @@ pub(super) fn of(inputs: &[Input]) -> Report {
     let named = all().find(|it| !it.replayer.is_empty());
     let mut sum = Report {
         version: VERSION,
+        date: all().map(|it| &it.date).max().cloned().unwrap_or_default(),
+        images: all().flat_map(|it| it.images.clone()).collect(),
+        shards: all().map(Report::summary).collect(),
         project: named.or(all().next()).map(|it| it.project.clone()).unwrap_or_default(),
         replayer: named.map_or("samestep replay", |it| &it.replayer).to_owned(),
         abandoned: grouped(

@@ -1,12 +1,21 @@
 //! Fills a report with the findings of a search.
 
-use samestep_sim::command::{self, Findings, PropertyStatus, Tally};
+use samestep_guest::service::REFUSED_CALL;
+use samestep_sim::command::{self, Doubt, Findings, NoteKind, PropertyStatus, Tally};
 
 use super::{Cause, Combinations, Known, Property, Report, Status, Strategy, Verdict};
 
 impl Report {
     /// Leaves the verdict to [`Self::judge`].
-    pub(crate) fn with_findings(self, findings: Findings) -> Self {
+    pub(crate) fn with_findings(self, mut findings: Findings) -> Self {
+        // A user can do nothing about a refused call. It matters only if it may be the reason why the system does not work.
+        if !findings.fails_without_faults
+            && findings.verdict != command::Verdict::Inconclusive(Doubt::NeverReady)
+        {
+            let refusals = findings.notes.iter_mut().filter(|note| note.key.starts_with(REFUSED_CALL));
+            refusals.for_each(|note| note.kind = NoteKind::Detail);
+        }
+
         let Findings {
             runs, saved_runs, failed_runs, fails_without_faults, abandoned, signalled, tally, ..
         } = findings;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use samestep_sim::command::{COLOURS, escape_html};
+use samestep_sim::command::{COLOURS, Effect, escape_html};
 
 use super::{Cause, Report, headline};
 use crate::terminal::{counted, printable};
@@ -15,8 +15,9 @@ impl Report {
             format!("{HEAD}<title>{project}: {verdict}</title>\n<style>{COLOURS}{STYLE}</style>\n");
         let _ = writeln!(
             page,
-            r#"<h1>{project} <b class="{}">{verdict}</b></h1><p>{rest}</p>"#,
-            verdict.to_lowercase()
+            r#"<h1>{project} <b class="{}">{verdict}</b></h1><p>{rest}</p><p class=none>{}</p>"#,
+            verdict.to_lowercase(),
+            escaped(&self.date)
         );
         let abandoned = self.entries().skip(self.causes.len()).map(|(runs, headline, command)| {
             format!(
@@ -36,21 +37,44 @@ impl Report {
         let head = ["", "kind", "result"].map(str::to_owned).to_vec();
         let notes: Vec<String> =
             self.lines(|_| true).iter().map(|line| format!("<p>{}</p>", escaped(line))).collect();
+        let images = self.images.iter().map(|(name, id)| vec![name.clone(), id.clone()]);
+        let images = [vec![String::new(), "id".to_owned()]].into_iter().chain(images);
         let sections = [
             ("Causes", self.causes.iter().map(|cause| article(cause, self.unit())).collect()),
             ("Abandoned runs", abandoned.collect()),
-            ("Would a longer search pay?", self.plots()),
+            ("Notes", notes.concat()),
             ("Properties", table(&[head].into_iter().chain(checks).chain(properties).collect::<Vec<_>>())),
             (
                 if self.crash.is_some() { "Faults" } else { "Runs in which each kind of fault acted" },
-                table(&self.fault_table()),
+                table(&self.fault_table()) + &self.legend(),
             ),
-            ("Notes", notes.concat()),
+            ("Course of the search", self.plots()),
+            ("Shards", self.shards_table()),
+            ("Images", table(&images.collect::<Vec<_>>())),
         ];
         for (heading, body) in sections.iter().filter(|(_, body)| !body.is_empty()) {
             let _ = writeln!(page, "<section><h2>{heading}</h2>\n{body}</section>");
         }
         page + "</html>\n"
+    }
+
+    fn shards_table(&self) -> String {
+        let own = self.shard.as_ref().map(|_| self.summary());
+        let rows = self.shards.iter().cloned().chain(own).map(|it| {
+            let verdict = format!("{:?}", it.verdict).to_lowercase();
+            vec![it.shard, it.date, it.master_seed, it.runs.to_string(), it.failed_runs.to_string(), verdict]
+        });
+        let head = ["", "date", "master seed", "runs", "failed runs", "result"].map(str::to_owned).to_vec();
+        table(&[head].into_iter().chain(rows).collect::<Vec<_>>())
+    }
+
+    /// Explains the columns of the table of faults.
+    fn legend(&self) -> String {
+        let shown =
+            LEGEND.iter().filter(|(kind, _)| self.faults.values().any(|it| it.contains_key(kind.name())));
+        let items: Vec<_> =
+            shown.map(|(kind, text)| format!("<dt>{}</dt><dd>{text}</dd>", kind.name())).collect();
+        if items.is_empty() { String::new() } else { format!("<dl>{}</dl>", items.concat()) }
     }
 }
 
@@ -100,6 +124,24 @@ fn escaped(text: &str) -> String {
     escape_html(&printable(text))
 }
 
+const LEGEND: [(Effect, &str); 16] = [
+    (Effect::Crash, "The service is killed or loses power, and starts again."),
+    (Effect::PowerCut, "A crash that can lose unsynced data."),
+    (Effect::ChildKill, "One child process is killed, and its container stays up."),
+    (Effect::Restart, "The service gets its stop signal, and starts again."),
+    (Effect::Pause, "All processes of the service are frozen for a while."),
+    (Effect::Stall, "One thread is delayed at an instruction that touches shared data."),
+    (Effect::Partition, "Packets between some services are dropped for a while."),
+    (Effect::Network, "Connections are reset, refused or slow, or lookups fail."),
+    (Effect::Send, "A connection is reset or delayed, or the sender is killed, during a write."),
+    (Effect::Clock, "The clock drifts or jumps, or timers are late."),
+    (Effect::Disk, "The disk is slow or hangs, or a read or a write is short."),
+    (Effect::FailedSync, "An fsync returns an error."),
+    (Effect::FullDisk, "The disk has no space left."),
+    (Effect::FlippedBit, "A bit of a stored file changes."),
+    (Effect::LostDisk, "The service starts again with an empty disk."),
+    (Effect::NewAddress, "The service starts again with another IP address."),
+];
 const HEAD: &str = r#"<!doctype html>
 <html lang="en">
 <meta charset="utf-8">

@@ -11,15 +11,13 @@ impl Report {
     pub(super) fn markdown(&self) -> String {
         let (verdict, rest) = self.conclusion();
         let mut text = format!("## {}: {verdict}\n\n{}\n", escaped(&self.project), escaped(&rest));
-        for (runs, headline, command) in self.entries().take(ITEMS_MAX) {
+        let stories = self.causes.iter().map(|cause| cause.story.as_str()).chain(std::iter::repeat(""));
+        for ((runs, headline, command), story) in self.entries().zip(stories).take(ITEMS_MAX) {
+            let _ = writeln!(text, "\n**{}:** {}\n", counted(runs, self.unit()), escaped(&headline));
             // An indented line is code, whatever it contains.
-            let _ = writeln!(
-                text,
-                "\n**{}:** {}\n\n    {}",
-                counted(runs, self.unit()),
-                escaped(&headline),
-                printable(&command).replace('\n', " ")
-            );
+            for line in story.lines().take(STORY_LINES_MAX).chain([command.replace('\n', " ").as_str()]) {
+                let _ = writeln!(text, "    {}", printable(line));
+            }
         }
         let items = self.lines(|kind| kind != NoteKind::Detail);
         text.extend(items.iter().take(ITEMS_MAX).map(|item| format!("\n- {}", escaped(item))));
@@ -44,3 +42,4 @@ fn escaped(text: &str) -> String {
 }
 
 const ITEMS_MAX: usize = 20;
+const STORY_LINES_MAX: usize = 60;

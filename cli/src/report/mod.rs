@@ -26,6 +26,12 @@ use crate::terminal::{counted, printable};
 pub(crate) struct Report {
     pub(crate) version: u32,
     pub(crate) project: String,
+    /// The day of UTC on which the search began.
+    pub(crate) date: String,
+    /// The id of each image, by its name.
+    pub(crate) images: BTreeMap<String, String>,
+    /// The reports of a merge.
+    pub(crate) shards: Vec<ShardSummary>,
     pub(crate) verdict: Verdict,
     /// The reason why it is inconclusive.
     pub(crate) reason: Option<String>,
@@ -84,6 +90,18 @@ pub(crate) enum Verdict {
     Failed,
     #[default]
     Inconclusive,
+}
+
+/// One report within a merge.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ShardSummary {
+    /// Such as `2/4`.
+    shard: String,
+    date: String,
+    master_seed: String,
+    runs: usize,
+    failed_runs: usize,
+    verdict: Verdict,
 }
 
 /// The facts that only a merge needs.
@@ -183,8 +201,10 @@ pub(crate) const fn exit_code(verdict: command::Verdict) -> u8 {
 
 impl Report {
     /// The report of a search without any run.
+    #[expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "no run sees this date")]
     pub(crate) fn new() -> Self {
-        Self { version: VERSION, project: "samestep".to_owned(), ..Self::default() }
+        let date = humantime::format_rfc3339(std::time::SystemTime::now()).to_string()[..10].to_owned();
+        Self { version: VERSION, date, project: "samestep".to_owned(), ..Self::default() }
     }
 
     /// Sets the verdict. Before, `verdict` says only whether a run has failed, and `reason` has any doubt about a pass.
@@ -201,6 +221,17 @@ impl Report {
             self.gap().filter(|_| self.is_strict).map(|gap| format!("{gap}, and --strict is set"));
         self.reason = self.reason.take().or(of_strict);
         self.verdict = if self.reason.is_some() { Verdict::Inconclusive } else { Verdict::Passed };
+    }
+
+    pub(crate) fn summary(&self) -> ShardSummary {
+        ShardSummary {
+            shard: self.shard.as_ref().map(|it| format!("{}/{}", it.number, it.count)).unwrap_or_default(),
+            date: self.date.clone(),
+            master_seed: self.master_seed.clone(),
+            runs: self.runs,
+            failed_runs: self.failed_runs,
+            verdict: self.verdict,
+        }
     }
 
     pub(crate) fn has_failed(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Plots the growth of a search. A curve that still rises at its end means that more runs would find more.
+//! Plots the growth of a search. A flat curve does not show that no bug is left.
 
 use std::fmt::Write as _;
 
@@ -11,18 +11,11 @@ impl Report {
         first_runs.sort_unstable();
         let causes: Vec<[usize; 2]> = first_runs.into_iter().zip(1..).map(Into::into).collect();
         let runs = self.runs;
-        let answer = match causes.iter().chain(&self.behaviours).map(|[run, _]| runs.min(*run)).max() {
-            _ if runs == 0 || self.crash.is_some() => return String::new(),
-            Some(last) if last > runs / 2 => {
-                format!("Probably: run {last} of {runs} still found something new.")
-            }
-            Some(last) => format!("The last {} of {runs} runs found nothing new.", runs - last),
-            None => {
-                "The search cannot say, because the system has no assertions and no disk calls.".to_owned()
-            }
-        };
+        if runs == 0 || self.crash.is_some() {
+            return String::new();
+        }
         let behaviours = plot("behaviours: checks and sequences of disk calls", &self.behaviours, runs);
-        format!("<p>{answer}</p>{}{behaviours}", plot("causes", &causes, runs))
+        plot("causes", &causes, runs) + &behaviours
     }
 }
 

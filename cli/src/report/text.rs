@@ -10,16 +10,26 @@ use crate::terminal::files_text;
 
 impl Report {
     pub(crate) fn text(&self, is_verbose: bool) -> String {
+        // A failure is certain, however little the search has tried.
+        let shows_extent = is_verbose || !self.has_failed();
         let mut text = String::new();
         for (number, cause) in (1..).zip(&self.causes).filter(|(_, cause)| !cause.story.is_empty()) {
             let files = files_text(cause.directory.as_ref().filter(|_| cause.crash.is_none()));
             let _ = write!(text, "\ncause {number} of {}: {}{files}", self.causes.len(), cause.story);
         }
-        let remarks = self.lines(|kind| is_verbose || kind != NoteKind::Detail);
+        let remarks = self.lines(|kind| match kind {
+            NoteKind::Warning | NoteKind::SavedFailure => true,
+            NoteKind::NotTried | NoteKind::NotChecked => shows_extent,
+            NoteKind::Detail => is_verbose,
+        });
         text.extend(remarks.first().map(|_| '\n'));
         text.extend(remarks.into_iter().map(|line| line + "\n"));
         let (verdict, rest) = self.conclusion();
-        let _ = writeln!(text, "{}\n{verdict}: {rest}", self.faults_text());
+        let _ = writeln!(
+            text,
+            "{}\n{verdict}: {rest}",
+            if shows_extent { self.faults_text() } else { String::new() }
+        );
         for (runs, headline, command) in self.entries() {
             let _ = writeln!(text, "  {runs} x {headline}\n      {command}");
         }
@@ -27,7 +37,8 @@ impl Report {
             text.push_str(NO_FAULT_NEEDED);
         }
         // Compose reads `$` as the start of a variable.
-        let entries = self.causes.iter().filter_map(|cause| cause.known_entry.as_ref());
+        let entries =
+            self.causes.iter().filter_map(|cause| cause.known_entry.as_ref().filter(|_| is_verbose));
         for (index, entry) in entries.map(|entry| json!(entry.replace('$', "$$"))).enumerate() {
             let _ = writeln!(text, "{}    - {entry}", if index == 0 { KNOWN_HEADING } else { "" });
         }

@@ -62,7 +62,7 @@ fn a_timed_search_abandons_an_endless_run() {
 fn a_kill_by_the_host_is_no_failure() {
     let project = require!(Project::new(&compose("", "")));
     project.script("main", "sleep 3; while :; do :; done");
-    let search = start(&project, "test", "the workload begins");
+    let search = start(&project, "test -v", "the workload begins");
     let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", search.id())).unwrap();
     signal("KILL", &children);
     let text = finish(search, 3);
@@ -78,7 +78,7 @@ fn a_stopped_search_keeps_its_failures_and_does_not_pass() {
     ] {
         let project = require!(Project::new(&compose("", "")));
         project.script("main", script);
-        let search = start(&project, "test --time 10h --seed 1 --report r.json", event);
+        let search = start(&project, "test -v --time 10h --seed 1 --report r.json", event);
         signal(name, &search.id().to_string());
         let text = finish(search, code);
         assert!(text.contains(expected) && project.read("r.json").contains(expected), "{text}");

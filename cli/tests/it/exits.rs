@@ -63,7 +63,7 @@ fn a_one_shot_service_passes_and_does_not_count_as_up() {
         require!(Project::new(&beside_a_server(command))).expect("test --runs 8", 0, "PASSED");
     }
     let project = require!(Project::new(&beside_a_server("'true'")));
-    let text = project.expect("test --runs 8", 0, "`jobs: [task]`");
+    let text = project.expect("test -v --runs 8", 0, "`jobs: [task]`");
     let percent = text.split_once("servers up ").unwrap().1.split(' ').next().unwrap();
     assert!(percent.parse::<u8>().unwrap() <= 50, "{text}");
 }

@@ -74,7 +74,9 @@ fn emulation_and_a_sandbox_are_named_before_a_missing_image() {
 #[test]
 fn a_search_notes_that_userfaultfd_is_denied() {
     let project = require!(Project::new(SLEEPERS));
-    deny(libc::SYS_userfaultfd, libc::EPERM, || project.expect("test --runs 1", 0, "userfaultfd is denied"));
+    deny(libc::SYS_userfaultfd, libc::EPERM, || {
+        project.expect("test -v --runs 1", 0, "userfaultfd is denied")
+    });
 }
 
 /// Runs `samestep` after `ulimit`, and checks its exit code. Returns standard error, followed by standard output.

@@ -13,7 +13,7 @@ fn the_printed_entry_makes_a_cause_known() {
         "main",
         r#"echo "{\"id\":\"$(date +%N)\",\"msg\":\"order 7 lacks its \$ sign\"}" >&2; exit 1"#,
     );
-    let text = project.expect("test --runs 2 --shrink 0", 1, "3 x c exited");
+    let text = project.expect("test -v --runs 2 --shrink 0", 1, "3 x c exited");
     let entry = &text[text.find("  known:").unwrap()..];
     project.write("compose.yaml", &format!("{compose}{entry}    - never seen"));
     project.expect("test --runs 2 --report r.json", 3, "known: no run had \"never seen\"");
@@ -37,7 +37,7 @@ x-samestep:\n  clients: [b, c]\n  faults: none\n";
         );
     };
     fail("1 2");
-    let text = project.expect("test --runs 1 --shrink 0", 1, "FAILED: 2 of 2");
+    let text = project.expect("test -v --runs 1 --shrink 0", 1, "FAILED: 2 of 2");
     project.write("compose.yaml", &format!("{compose}{}", &text[text.find("  known:").unwrap()..]));
     let text = project.expect("test --runs 1", 0, "not checked: the exit code of c");
     assert!(text.contains("checked the exit code of b;"), "{text}");
@@ -49,7 +49,7 @@ x-samestep:\n  clients: [b, c]\n  faults: none\n";
     project.expect("test --runs 1 --shrink 0", 1, "excuses nothing");
     for script in ["exit 1", "echo AssertionError >&2; exit 1"] {
         project.script("main", script);
-        assert!(!project.expect("test --runs 1 --shrink 0", 1, "FAILED").contains("To accept"));
+        assert!(!project.expect("test -v --runs 1 --shrink 0", 1, "FAILED").contains("To accept"));
     }
 }
 

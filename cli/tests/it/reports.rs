@@ -30,4 +30,44 @@ x-samestep:\n  clients: [b, c]\n  faults: none\n  vary: {MODE: [a-very-long-mode
     }
 }
 
+#[test]
+fn each_format_of_a_search_and_of_its_merge_names_what_was_not_checked() {
+    let project = require!(Project::new(
+        "services:
+  b: {command: sleep $SIZE}
+  c: {command: sh -c 'echo the cache is cold; exit 1'}
+x-samestep: {clients: [b, c], faults: none, known: [cache], vary: {SIZE: [1, 2, 3]}}"
+    ));
+    for command in ["test --runs 1 --report r.json", "merge r.json"] {
+        let terminal =
+            project.expect(&format!("{command} --report r.xml --report r.md --report r.html"), 0, "");
+        for text in FORMATS[1..].iter().map(|name| project.read(name)).chain([terminal]) {
+            assert!(
+                text.contains("not checked: the exit code of c") && text.contains("not tried: SIZE="),
+                "{text}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_failure_prints_its_story_and_leaves_the_rest_to_verbose() {
+    let project = require!(Project::new(
+        "services:
+  db: {command: sh -ec 'mkdir /once; sync; exec sleep infinity', init: true}
+  c: {command: sleep 3}
+x-samestep: {clients: [c], duration: 3s}"
+    ));
+    let brief = project.expect("test --fail-fast --report r.md", 1, "samestep replay sim-failures/1");
+    assert!(brief.contains("db boots again") && project.read("r.md").contains("db boots again"), "{brief}");
+    assert!(brief.lines().count() <= 20, "{brief}");
+    assert!(
+        project.read("sim-failures/1/report.txt").contains("entry for `x-samestep.known`: \"= db exited")
+    );
+    let verbose = project.expect("test --fail-fast --verbose", 1, "the workload begins");
+    for part in ["each kind of fault", "  known:"] {
+        assert!(verbose.contains(part) && !brief.contains(part), "{part}");
+    }
+}
+
 const FORMATS: [&str; 4] = ["r.json", "r.xml", "r.md", "r.html"];

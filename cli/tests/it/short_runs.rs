@@ -24,7 +24,7 @@ x-samestep: {{clients: [c], {settings}}}
 #[test]
 fn most_runs_are_short_if_the_clients_follow_their_length() {
     let project = require!(project(IDLE, FOLLOWS, ""));
-    project.expect("test --runs 48", 0, "lengths: 11 full runs, and short runs: 18 of 3s and 19 of 10s");
+    project.expect("test -v --runs 48", 0, "lengths: 11 full runs, and short runs: 18 of 3s and 19 of 10s");
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn all_runs_are_full_if_a_short_one_would_test_something_else() {
         (FOLLOWS, "short_runs: false", "PASSED"),
     ] {
         let project = require!(project(IDLE, client, settings));
-        let output = project.expect("test --runs 6", 0, text);
+        let output = project.expect("test -v --runs 6", 0, text);
         assert!(!output.contains("lengths:"), "{output}");
     }
 }
@@ -45,7 +45,7 @@ fn all_runs_are_full_if_a_short_one_would_test_something_else() {
 fn a_length_is_left_out_if_the_clients_fail_in_its_quiet_time() {
     let project =
         require!(project(IDLE, "sleep $SAMESTEP_FAULT_SECONDS; test $SAMESTEP_FAULT_SECONDS -gt 2", ""));
-    project.expect("test --runs 6", 0, "lengths: 2 full runs, and short runs: 4 of 10s");
+    project.expect("test -v --runs 6", 0, "lengths: 2 full runs, and short runs: 4 of 10s");
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn a_length_is_left_out_if_the_clients_would_be_idle_during_its_faults() {
     let client = r#"exec perl -MIO::Socket::INET -e 'sub ask { $c = IO::Socket::INET->new("a:7") or return; print $c "?\n"; <$c> }
         select undef, undef, undef, 0.5; ask for 1..20; sleep 4; for (1..$ENV{SAMESTEP_FAULT_SECONDS}) { ask; sleep 1 }'"#;
     let project = require!(project(server, client, "faults: none"));
-    project.expect("test --runs 6", 0, "short runs: 4 of 10s");
+    project.expect("test -v --runs 6", 0, "short runs: 4 of 10s");
 }
 
 /// A restart hides the first exit. All later starts fail only after 10 s.

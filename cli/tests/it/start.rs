@@ -104,7 +104,7 @@ fn errors_and_logs_are_printed_while_the_run_goes_on() {
   worker: {command: sh -c 'echo No module named celery >&2; exit 1', restart: always}
 x-samestep: {timeout: 24h}"
     ));
-    for arguments in ["test", "up", "replay 7 --logs"] {
+    for arguments in ["test -v", "up", "replay 7 --logs"] {
         let (reader, writer) = std::io::pipe().unwrap();
         let mut child = project
             .command(arguments)
@@ -173,9 +173,9 @@ fn the_default_report_leaves_the_details_in_the_directory() {
         "main",
         "echo banner; echo 1 >>/starts; sync; test $(wc -l </starts) = 1; exec sleep infinity",
     );
-    let text = project.expect("test --fail-fast --shrink 0", 1, "timeline: sim-failures/1/timeline.html");
+    let text = project.expect("test --fail-fast --shrink 0", 1, "timeline.html are in sim-failures/1");
     let whole = project.read("sim-failures/1/report.txt");
-    for detail in ["last output of a", "never took effect", "reproduce with", " of starts"] {
+    for detail in ["last output of a", "reproduce with", " of starts"] {
         assert!(whole.contains(detail) && !text.contains(detail), "{detail}:\n{text}\n{whole}");
     }
 }

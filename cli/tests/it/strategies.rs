@@ -40,7 +40,11 @@ fn the_counters_show_only_what_has_acted_on_any_number_of_cores() {
     let project = require!(project("sleep infinity", "", "faults: {without: [crash]}"));
     let [one, two] =
         [1, 2].map(|jobs| search(&project, &format!("--runs 40 --jobs {jobs}"), 0, "  crash  power_cut"));
-    assert_eq!(one, two);
+    let undated = |mut report: Value| {
+        report["date"].take();
+        report
+    };
+    assert_eq!(undated(one.clone()), undated(two));
     assert_eq!(strategies(&one, "runs"), ["bursts", "dense", "restart", "victim"].into());
     assert_ne!(one["faults"]["a"]["restart"], 0);
     // Partitions were drawn, but there was no message to stop.
@@ -133,7 +137,7 @@ fn a_search_walks_through_all_combinations() {
     let vary = "duration: 1s, vary: {A: [a, b, c, d], B: [e, f, g, h]}";
     let project = require!(project("exec sleep infinity", "environment: ['AB=$A$B']", vary));
     search(&project, "--runs 3", 0, "3 of 16 combinations");
-    assert_eq!(search(&project, "--runs 48", 0, "16 of 16 combinations")["combinations"]["tried"], 16);
+    assert_eq!(search(&project, "-v --runs 48", 0, "16 of 16 combinations")["combinations"]["tried"], 16);
 }
 
 #[test]

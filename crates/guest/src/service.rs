@@ -118,3 +118,6 @@ pub enum RootKind {
 /// The directory of a node's disk that has a *mark* for each entry of the root that the disk replaces. A mark that is a
 /// directory leaves the root's entries in it visible. Executables cannot reach the disk's `proc`.
 pub const MARKS: &str = "proc/copied-up";
+
+/// The beginning of the key of each warning about a call that most programs do without.
+pub const REFUSED_CALL: &str = "refused-call:";

@@ -135,8 +135,9 @@ pub mod command {
     pub use crate::campaign::command::guard::Abandoned;
     pub use crate::campaign::command::replay::{inspect, replay, save};
     pub use crate::campaign::command::worker::Snapshots;
-    pub use crate::campaign::command::{ExplainedRun, Output, SAVED_FILE, Search, ShrinkBudget, up};
+    pub use crate::campaign::command::{ExplainedRun, Output, Pace, SAVED_FILE, Search, ShrinkBudget, up};
     pub use crate::campaign::environment::new_seed;
+    pub use crate::campaign::search::outlines::Obstacle;
     pub use crate::campaign::search::tally::{StrategyTally, Tally};
     pub use crate::campaign::verdict::{KnownCause, Property, PropertyStatus, Verdict};
     pub use crate::disk::{ImageEntry, ImageKind, Loss};

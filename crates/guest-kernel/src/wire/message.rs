@@ -273,6 +273,11 @@ pub enum Report {
         errno: Errno,
         stack: Stack,
     },
+    /// A program has probed a call that most programs do without, and has got this error.
+    Refused {
+        call: String,
+        errno: Errno,
+    },
     /// Process 1 has no handler for this signal of the test, so Linux discards it.
     Discarded(u8),
     /// A process has made memory executable.

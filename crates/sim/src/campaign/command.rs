@@ -21,7 +21,7 @@ use crate::campaign::check::{COMPARE_EVERY, SHRINK_RUNS_MAX, test_scenario};
 use crate::campaign::environment::{TestName, seed_of_shard};
 use crate::campaign::failure_text::{warnings, warnings_text};
 use crate::campaign::parallel::jobs_of_machine;
-use crate::campaign::progress::{print_now, with_reports_of_long_runs};
+use crate::campaign::progress::with_reports_of_long_runs;
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::{Replay, regressions};
 use crate::campaign::run_report::request_with_events;
@@ -33,7 +33,7 @@ use crate::failure::Failure;
 use crate::failure::limit::{Limit, is_stop_requested};
 use crate::failure::note::Note;
 use crate::failure::stuck::with_watch;
-use crate::report::{Explanation, FailureDirectory, counted, write_failure};
+use crate::report::{Explanation, FailureDirectory, write_failure};
 use crate::run::listener::Listener;
 use crate::run::request::{Outcome, Request, Scenario};
 use crate::scenario::Test;
@@ -71,6 +71,19 @@ pub enum ShrinkBudget {
     Runs(u32),
     /// Real time, for all causes together.
     Time(Duration),
+}
+
+/// The measurements that precede a search.
+#[derive(Clone, Copy, Debug)]
+pub struct Pace {
+    /// The real time of the run without faults.
+    pub full_time: Duration,
+    /// That of the trials of short runs, if the search has such runs.
+    pub short_time: Option<Duration>,
+    /// The reason why the clients allow no short runs.
+    pub obstacle: Option<Obstacle>,
+    /// Number of parallel runs.
+    pub jobs: usize,
 }
 
 /// The files that are written for a run.
@@ -111,6 +124,7 @@ impl Search {
         self,
         output: &Output,
         listener: Listener,
+        begin: &dyn Fn(Pace),
         save: &dyn Fn(Findings),
         define: &(dyn Fn(&mut Test) + Sync),
     ) -> Result<Findings, Box<dyn Error>> {
@@ -149,8 +163,11 @@ impl Search {
             let scenario = &Guard::new(scenario, time_max, full_time * jobs_per_core);
             let timer = WallTimer::start();
             let lengths =
-                if has_short_runs && runs_max > 1 { calibrate(scenario, &start) } else { Lengths::default() };
-            print_now(estimate(&plan, full_time, lengths.shortest().map(|_| timer.elapsed())));
+                (has_short_runs && runs_max > 1).then(|| Lengths::calibrate(scenario, &start)).transpose();
+            let obstacle = lengths.as_ref().err().copied();
+            let lengths = lengths.ok().flatten().unwrap_or_default();
+            let short_time = lengths.shortest().map(|_| timer.elapsed());
+            begin(Pace { full_time, short_time, obstacle, jobs: plan.jobs.max(1) });
             let configuration = start.config & 0xffff_ffff;
             let fails_without_faults = start.failure().is_some();
             let signalled: Vec<_> =
@@ -354,46 +371,6 @@ fn explain_start(outcome: &Outcome, output: &Output, directory: &FailureDirector
     run
 }
 
-/// Says why all runs are full, if the clients are the reason.
-fn calibrate(scenario: &dyn Scenario, full: &Outcome) -> Lengths {
-    Lengths::calibrate(scenario, full).unwrap_or_else(|obstacle| {
-        print_now(match obstacle {
-            Obstacle::IgnoredLength => {
-                "  all runs are full. If the clients worked for $SAMESTEP_FAULT_SECONDS, most could be short"
-            }
-            Obstacle::NeedsMoreTime => {
-                "  all runs are full, because the clients fail or hardly work if $SAMESTEP_FAULT_SECONDS is small"
-            }
-        });
-        Lengths::default()
-    })
-}
-
-/// Says how long the search will take, from the times of a full run and of the trials of the lengths.
-fn estimate(plan: &CampaignPlan, full: Duration, short: Option<Duration>) -> String {
-    let seconds = short.map_or(full, |short| (full + short) / 3).as_secs_f64();
-    let jobs = plan.jobs.max(1);
-    let count = |number: usize| f64::from(u32::try_from(number).unwrap_or(u32::MAX));
-    let forecast = match plan.control {
-        IterationControl::FixedCount(runs) => {
-            let total = seconds * count(runs.div_ceil(jobs)) * COST_OF_FAULTS;
-            let time = if total < 100.0 {
-                format!("{:.0} s", total.ceil())
-            } else {
-                format!("{:.0} min", total / 60.0)
-            };
-            format!("{} will take about {time}", counted(runs, "run", "runs"))
-        }
-        IterationControl::TimeLimit(limit) => {
-            let runs = limit.as_secs_f64() * count(jobs) / (seconds * COST_OF_FAULTS);
-            format!("the time allows about {:.0} runs", runs.max(2.0))
-        }
-        _ => "the search begins".to_owned(),
-    };
-    let seconds = full.as_secs_f64();
-    format!("{}: the run without faults took {seconds:.1} s, so {forecast}, {jobs} at a time", plan.name)
-}
-
 fn known_text(outcome: &Outcome) -> String {
     let headline =
         |failure: &Failure| format!("known: {}\n", failure.to_string().lines().next().unwrap_or_default());
@@ -404,5 +381,3 @@ fn known_text(outcome: &Outcome) -> String {
 pub const SAVED_FILE: &str = "regression.txt";
 const REFUTED: &str = "differed when it was repeated from its start, so the search begins again. A program may depend on \
     something that the seed does not decide. If not, this is a bug of Samestep: please report it";
-/// The cost of a run in a search, with its restarts and its share of repetitions, per cost of the run without faults.
-const COST_OF_FAULTS: f64 = 1.2;

@@ -186,6 +186,8 @@ pub(crate) struct FailedRun {
     pub(crate) rank: Rank,
     /// See [`Replay::without_faults`].
     is_without_faults: bool,
+    /// Its number from 1 in a search of the command, where a seed alone does not identify a run.
+    number: Option<usize>,
     /// Such a run is neither saved nor shrunk.
     is_abandoned: bool,
     /// Whether its report is only provisional.
@@ -205,10 +207,11 @@ impl FailedRun {
 
     /// Its name in a report.
     fn name(&self) -> String {
-        if self.is_without_faults {
-            "the run without faults".to_owned()
-        } else {
-            format!("seed {}", self.seed)
+        match self.number {
+            _ if self.is_without_faults => "the run without faults".to_owned(),
+            Some(number) if self.is_saved => format!("run {number} (from the regression file)"),
+            Some(number) => format!("run {number}"),
+            None => format!("seed {}", self.seed),
         }
     }
 

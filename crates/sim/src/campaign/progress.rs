@@ -37,15 +37,15 @@ impl<'a> Progress<'a> {
     /// reached something new, or 0.
     pub(crate) fn report_runs(&self, runs: usize, count: usize, failed: usize, last_new: u64) {
         self.print_throttled(|seconds| {
-            let seeds = match count {
-                usize::MAX => counted(runs, "seed", "seeds"),
-                _ => format!("{runs} of {}", counted(count, "seed", "seeds")),
+            let made = match count {
+                usize::MAX => counted(runs, "run", "runs"),
+                _ => format!("{runs} of {}", counted(count, "run", "runs")),
             };
             let new = match last_new {
                 0 => String::new(),
                 run => format!(", run {run} was the last to reach something new"),
             };
-            format!("{seeds} in {seconds} s, {failed} failed{new}")
+            format!("{made} in {seconds} s, {failed} failed{new}")
         });
     }
 
@@ -60,12 +60,14 @@ impl<'a> Progress<'a> {
         });
     }
 
-    /// Reports that the failure of `seed` is being shrunk. `runs` is the number of runs made, and `faults` the number
+    /// Reports that a failure is being shrunk. `runs` is the number of runs made, and `faults` the number
     /// of faults in the smallest run that still fails.
-    pub(crate) fn report_shrinking(&self, seed: u64, runs: u32, faults: usize) {
+    pub(crate) fn report_shrinking(&self, runs: u32, faults: usize) {
         self.print_throttled(|seconds| {
             format!(
-                "shrinking the failure of seed {seed}: the smallest failing run has {}, after {} in {seconds} s", counted(faults, "fault", "faults"), counted(runs as usize, "run", "runs")
+                "shrinking a failure: the smallest failing run has {}, after {} in {seconds} s",
+                counted(faults, "fault", "faults"),
+                counted(runs as usize, "run", "runs")
             )
         });
     }

@@ -133,6 +133,7 @@ impl Reporter {
                     panics.push(Panic { thread, location, message });
                 }
                 Report::Warning { message, stack } => self.warn(&message, &stack),
+                Report::Refused { call, errno } => self.warn_of_refusal(&call, errno),
                 Report::Unsupported { call, errno, stack } => self.handle_unsupported(call, errno, &stack)?,
                 Report::Crashed { process, is_first, signal, stack } => {
                     let caller = call_site(&stack).caller;
@@ -178,7 +179,11 @@ impl Reporter {
     pub(super) fn take_orphaned(&mut self, report: Report) {
         if matches!(
             report,
-            Report::File(_) | Report::Warning { .. } | Report::Unsupported { .. } | Report::Crashed { .. }
+            Report::File(_)
+                | Report::Warning { .. }
+                | Report::Refused { .. }
+                | Report::Unsupported { .. }
+                | Report::Crashed { .. }
         ) {
             // An error has failed the whole run already.
             let _error = self.take(vec![report], &Step::Describe(Vec::new()));
@@ -342,6 +347,14 @@ impl Reporter {
         );
         self.providers.warn(&call, &text);
         Ok(())
+    }
+
+    fn warn_of_refusal(&self, call: &str, errno: Errno) {
+        let message = format!(
+            "the simulator refuses {call} with \"{}\". Most programs do without it, and then take another path than on Linux",
+            io::Error::from_raw_os_error(errno)
+        );
+        self.providers.warn(&[crate::service::REFUSED_CALL, call].concat(), &message);
     }
 
     fn handle_panic(&mut self, panic: Panic) -> Result<(), RunError> {

@@ -100,10 +100,11 @@ impl Campaign<'_> {
     /// Prints a failure at once, so that it is not lost if the search is interrupted.
     fn announce(&self, run: &FailedRun) {
         let Some(test) = &self.plan.announces_as else { return };
-        let what_failed = &run.failures[0];
+        let mut what_failed = run.failures[0].to_string();
         let after = if run.rank == Rank::FirstStart { " after a crash in a first start" } else { "" };
         // The command has a short report. Its line is in the regression file.
         let command = if test.is_command() {
+            what_failed.truncate(what_failed.find('\n').unwrap_or(what_failed.len()));
             String::new()
         } else {
             format!("\n  reproduce unshrunk with: {}", test.replay_command(&run.line()))
@@ -190,7 +191,7 @@ impl Campaign<'_> {
         };
         let progress = Progress::start(&self.plan.name);
         let is_late = |runs, faults| {
-            progress.report_shrinking(replay.seed, runs, faults);
+            progress.report_shrinking(runs, faults);
             progress.elapsed() >= time_max || is_stop_requested()
         };
         let limits = Limits { runs_max: self.plan.shrink_runs_max, is_late: &is_late };

@@ -4,7 +4,7 @@ pub(super) mod branches;
 mod code_sites;
 mod combinations;
 mod explain;
-pub(super) mod outlines;
+pub(crate) mod outlines;
 mod saved;
 mod schedule;
 mod steps;
@@ -408,6 +408,7 @@ impl Campaign<'_> {
         let run = FailedRun {
             seed: replay.seed,
             is_without_faults,
+            number: self.is_command.then_some(self.report.runs),
             failures: report.failures,
             label: report.label,
             shrunk: None,

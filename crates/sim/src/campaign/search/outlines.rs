@@ -26,8 +26,10 @@ pub(crate) struct Lengths {
 
 /// The reason why all runs are full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Obstacle {
+pub enum Obstacle {
+    /// The clients do not end sooner in a short run.
     IgnoredLength,
+    /// The clients fail or hardly work in a short run.
     NeedsMoreTime,
 }
 

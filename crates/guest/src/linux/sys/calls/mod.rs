@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::linux::kernel::{FileId, Files};
 use crate::linux::process;
-use crate::linux::wire::{Errno, Report, Stack};
+use crate::linux::wire::{Errno, Report};
 use arguments::{Flags, Ptr};
 use handler::Answer;
 pub(super) use net::{encode_address, look_up};
@@ -139,12 +139,8 @@ fn unsupported(call: String, errno: Errno) -> Errno {
 
 /// Like [`unsupported`], for a call that programs probe. Its use is only a warning, also in a function.
 fn refused(call: &str, errno: Errno) -> Errno {
-    let message = format!(
-        "the simulator refuses {call} with \"{}\". Most programs do without it, and then take another path than on Linux",
-        Error::from_raw_os_error(errno)
-    );
     if is_first_use(call) {
-        process::report(Report::Warning { message, stack: Stack::Unknown });
+        process::report(Report::Refused { call: call.to_owned(), errno });
     }
     errno
 }
