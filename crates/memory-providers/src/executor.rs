@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use samestep_provider_traits::simulator::DueSleeps;
+use samestep_provider_traits::simulator::{CallBudget, DueSleeps, spend_budget};
 use samestep_provider_traits::{JoinError, JoinHandle, TaskProvider};
 
 /// Runs tasks and owns them: they are dropped with the executor.
@@ -34,6 +34,7 @@ impl Executor {
         let signal =
             Arc::new(Signal { task: PROGRAM, ready: Arc::clone(&self.core.ready), queued: true.into() });
         let waker = Waker::from(Arc::clone(&signal));
+        self.core.call_budget.replace(Some(CallBudget::default()));
         self.core.ready.push(signal);
         loop {
             let Some(signal) = self.core.ready.pop() else {
@@ -50,6 +51,7 @@ impl Executor {
             if signal.task != PROGRAM {
                 self.core.poll_task(signal.task);
             } else if let Poll::Ready(output) = program.as_mut().poll(&mut Context::from_waker(&waker)) {
+                self.core.call_budget.take();
                 return output;
             }
         }
@@ -85,6 +87,8 @@ pub(crate) struct Core {
     polled_task: Cell<u64>,
     poll_count: Cell<u64>,
     due_sleeps: RefCell<DueSleeps>,
+    /// `None` outside of `block_on`, where no timer could end a pause.
+    call_budget: RefCell<Option<CallBudget>>,
     ready: Arc<Ready>,
 }
 
@@ -99,6 +103,23 @@ impl Core {
     /// Counts a due sleep of the polled task. If the sleep must wait, returns its new deadline.
     pub(crate) fn handle_due_sleep(&self) -> Option<Duration> {
         self.due_sleeps.borrow_mut().handle_sleep(self.polled_task.get(), self.poll_count.get(), self.now())
+    }
+
+    /// Counts a call that may complete without waiting. If the polled task loops over such calls, pauses the task.
+    pub(crate) fn poll_budget(&self, cx: &Context<'_>) -> Poll<()> {
+        let pause_end =
+            self.call_budget.borrow_mut().as_mut().and_then(|budget| {
+                budget.handle_call(self.polled_task.get(), self.poll_count.get(), self.now())
+            });
+        let Some(pause_end) = pause_end else { return Poll::Ready(()) };
+        self.add_timer(pause_end, cx.waker().clone());
+        Poll::Pending
+    }
+
+    /// Like [`Self::poll_budget`], but pauses at most once.
+    pub(crate) fn spend_budget(self: &Rc<Self>) -> impl Future<Output = ()> + Unpin + use<> {
+        let core = Rc::clone(self);
+        spend_budget(move |cx| core.poll_budget(cx))
     }
 
     /// Wakes `waker` at `deadline`, unless the timer is removed before.

@@ -62,7 +62,7 @@ impl MemoryWorld {
             time: MemoryTimeProvider::new(executor.core()),
             task: MemoryTaskProvider::new(executor.core()),
             random: MemoryRandomProvider::new(seed),
-            network: MemoryNetworkProvider::new(),
+            network: MemoryNetworkProvider::new(executor.core()),
             storage: MemoryStorageProvider::new(disk.with_clock(MemoryTimeProvider::new(executor.core()))),
         };
         Self { seed, executor, providers }

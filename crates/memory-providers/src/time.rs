@@ -14,7 +14,7 @@ use crate::executor::{Core, TimerKey};
 /// next timer. The wall clock starts at the first of January 2000, UTC. A sleep of [`Duration::MAX`] never ends.
 #[derive(Clone)]
 pub struct MemoryTimeProvider {
-    core: Rc<Core>,
+    pub(crate) core: Rc<Core>,
 }
 
 impl MemoryTimeProvider {

@@ -22,12 +22,24 @@
 //! - **Dropping a handle never blocks.** Only `close` reports errors that occur while a handle closes.
 //! - **Errors** are [`std::io::Error`] with the exact [`ErrorKind`](std::io::ErrorKind) that each method names.
 //!
+//! # Calls that never wait
+//!
+//! Some calls can complete immediately any number of times, such as a read at the end of a stream, or an open of an
+//! invalid path. A loop over such a call must let other tasks run and time pass, so that a timeout can end the loop.
+//! So a task has a *budget* of these calls for each poll. When the budget is spent, the next call suspends the task,
+//! and may begin only afterwards. `poll_recv` and `poll_send` are exempt if their buffers are empty.
+//!
+//! The budget is 128 calls on tokio and on uring-rt. On the simulated clocks of Samestep it is 131,072 calls, and the
+//! next call takes 1 µs. While the loop continues, each 128 calls are followed by a pause that doubles up to 1 ms.
+//! After 8 s, that pause grows slowly up to 1 s. [Due sleeps](TimeProvider#due-sleeps) have limits of their own there.
+//!
 //! # Limits of this crate
 //!
 //! It makes no system call. The implementations are in other crates: memory-providers is the reference, and sim,
 //! uring-rt and tokio-providers run programs. With feature `contract`, the module `contract` has the test suites that
 //! all of them pass.
 
+mod budget;
 mod host;
 mod host_address;
 mod io_buf;

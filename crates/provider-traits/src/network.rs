@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use crate::BufResult;
+use crate::budget::spend_budget;
 use crate::host_address::HostAddress;
 use crate::io_buf::{IoBuf, IoBufMut};
 
@@ -65,6 +66,9 @@ pub trait NetworkProvider: Clone + 'static {
     fn connect_to(&self, address: &str) -> impl Future<Output = io::Result<Self::TcpStream>> + use<Self> {
         let (network, address) = (self.clone(), HostAddress::parse(address));
         async move {
+            if address.is_err() {
+                spend_budget(|cx| network.poll_budget(cx)).await;
+            }
             let HostAddress { host, port } = address?;
             let mut outcome = Err(io::ErrorKind::NotFound.into());
             for address in network.lookup(&host, port).await? {
@@ -87,6 +91,9 @@ pub trait NetworkProvider: Clone + 'static {
     fn bind_to(&self, address: &str) -> impl Future<Output = io::Result<Self::TcpListener>> + use<Self> {
         let (network, address) = (self.clone(), HostAddress::parse(address));
         async move {
+            if address.is_err() {
+                spend_budget(|cx| network.poll_budget(cx)).await;
+            }
             let HostAddress { host, port } = address?;
             let mut outcome = Err(io::ErrorKind::NotFound.into());
             for address in network.lookup(&host, port).await? {
@@ -97,6 +104,12 @@ pub trait NetworkProvider: Clone + 'static {
             }
             outcome
         }
+    }
+
+    /// Spends the budget of one call, like [`TcpStream::poll_budget`].
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let _ = cx;
+        Poll::Ready(())
     }
 }
 
@@ -204,7 +217,11 @@ pub trait TcpStream: Clone + 'static {
     /// This method is optional, and needs [`Self::poll_recv`] and [`Self::poll_send`]. If it returns `None`, as the
     /// default does, the stream stays as it was.
     fn detach(&self) -> impl Future<Output = Option<(std::net::TcpStream, Vec<u8>)>> + use<Self> {
-        std::future::ready(None)
+        let stream = self.clone();
+        async move {
+            spend_budget(|cx| stream.poll_budget(cx)).await;
+            None
+        }
     }
 
     /// Sets how long the peer of an idle connection may be unreachable, before this end fails with
@@ -242,6 +259,9 @@ pub trait TcpStream: Clone + 'static {
         let stream = self.clone();
         async move {
             let total = buf.bytes_init();
+            if total == 0 {
+                spend_budget(|cx| stream.poll_budget(cx)).await;
+            }
             let mut rest = buf.slice(0..total);
             while rest.bytes_init() > 0 {
                 let outcome;
@@ -280,6 +300,9 @@ pub trait TcpStream: Clone + 'static {
         let stream = self.clone();
         async move {
             let total = buf.bytes_total();
+            if total == 0 {
+                spend_budget(|cx| stream.poll_budget(cx)).await;
+            }
             let mut rest = buf.slice_mut(0..total);
             while rest.bytes_total() > 0 {
                 let outcome;
@@ -292,6 +315,15 @@ pub trait TcpStream: Clone + 'static {
             }
             (Ok(()), rest.into_inner())
         }
+    }
+
+    /// Spends the task's [budget](crate#calls-that-never-wait) for one call. If none is left, returns `Pending`, and
+    /// wakes the task after other tasks have run. By default the budget is unlimited.
+    ///
+    /// Programs do not need this method. Provided methods and adapters call it when they return without any I/O.
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let _ = cx;
+        Poll::Ready(())
     }
 }
 

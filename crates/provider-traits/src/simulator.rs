@@ -3,6 +3,7 @@
 //! A simulator [installs](install) its handle for the whole process, so a wrapper around its providers cannot drop the
 //! handle. [`Simulator`] has no provided methods, so a simulator cannot omit a part of the protocol.
 
+mod call_budget;
 mod due_sleeps;
 
 use std::path::Path;
@@ -11,8 +12,10 @@ use std::sync::OnceLock;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+pub use self::call_budget::CallBudget;
 pub use self::due_sleeps::DueSleeps;
 use crate::Host;
+pub use crate::budget::spend_budget;
 pub use crate::storage::inodes::{Contents, Inodes, Layout, Owner, User};
 
 /// A simulator, as the programs of one node see it. A method with the name of a method of

@@ -8,8 +8,10 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, SystemTime};
 
 use samestep_provider_traits::TimeProvider;
-use tokio::task::{coop, unconstrained, yield_now};
+use tokio::task::unconstrained;
 use tokio::time::Instant;
+
+use crate::budget;
 
 /// The operating system's clocks and tokio's timers. Clones count time from the same start.
 ///
@@ -59,12 +61,7 @@ impl TimeProvider for TokioTimeProvider {
 /// Sleeps until `deadline`, and ends after all sleeps with earlier deadlines.
 async fn end_in_turn(sleepers: Arc<Sleepers>, deadline: Duration) {
     if sleepers.now() >= deadline && !sleepers.has_earlier(deadline) {
-        if coop::has_budget_remaining() {
-            coop::consume_budget().await;
-        } else {
-            // A wait for budget might never end: the future inside a timeout can spend all of it in each poll.
-            yield_now().await;
-        }
+        budget::charge().await;
         return;
     }
     let Some(instant) = sleepers.start.checked_add(deadline) else {

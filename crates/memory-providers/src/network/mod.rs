@@ -6,16 +6,18 @@ mod udp;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::future::{Future, ready};
+use std::future::Future;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::rc::{Rc, Weak};
-use std::task::Waker;
+use std::task::{Context, Poll, Waker};
 
 use samestep_provider_traits::NetworkProvider;
 
 pub use tcp::{MemoryTcpListener, MemoryTcpStream};
 pub use udp::MemoryUdpSocket;
+
+use crate::executor::Core;
 
 /// The network of a [`MemoryWorld`](crate::MemoryWorld): TCP and UDP between its own loopback addresses.
 ///
@@ -27,8 +29,8 @@ pub struct MemoryNetworkProvider {
 }
 
 impl MemoryNetworkProvider {
-    pub(crate) fn new() -> Self {
-        Self { ports: Rc::default() }
+    pub(crate) fn new(core: Rc<Core>) -> Self {
+        Self { ports: Rc::new(Ports { core, ..Ports::default() }) }
     }
 }
 
@@ -45,17 +47,26 @@ impl NetworkProvider for MemoryNetworkProvider {
 
     fn bind(&self, address: SocketAddr) -> impl Future<Output = io::Result<MemoryTcpListener>> + use<> {
         let ports = Rc::clone(&self.ports);
-        async move { MemoryTcpListener::bind(&ports, address) }
+        async move {
+            ports.core.spend_budget().await;
+            MemoryTcpListener::bind(&ports, address)
+        }
     }
 
     fn connect(&self, address: SocketAddr) -> impl Future<Output = io::Result<MemoryTcpStream>> + use<> {
         let ports = Rc::clone(&self.ports);
-        async move { MemoryTcpStream::connect(&ports, address) }
+        async move {
+            ports.core.spend_budget().await;
+            MemoryTcpStream::connect(&ports, address)
+        }
     }
 
     fn bind_udp(&self, address: SocketAddr) -> impl Future<Output = io::Result<MemoryUdpSocket>> + use<> {
         let ports = Rc::clone(&self.ports);
-        async move { MemoryUdpSocket::bind(&ports, address) }
+        async move {
+            ports.core.spend_budget().await;
+            MemoryUdpSocket::bind(&ports, address)
+        }
     }
 
     fn lookup(&self, host: &str, port: u16) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + use<> {
@@ -72,13 +83,22 @@ impl NetworkProvider for MemoryNetworkProvider {
                 Err(io::Error::new(io::ErrorKind::NotFound, message))
             }
         };
-        ready(found)
+        let budget = self.ports.core.spend_budget();
+        async move {
+            budget.await;
+            found
+        }
+    }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.ports.core.poll_budget(cx)
     }
 }
 
 /// Sockets by address. A socket is removed when it is dropped.
 #[derive(Default)]
 struct Ports {
+    core: Rc<Core>,
     listeners: RefCell<BTreeMap<SocketAddr, Weak<tcp::Backlog>>>,
     sockets: RefCell<BTreeMap<SocketAddr, Weak<udp::Mailbox>>>,
     last_given: Cell<u16>,

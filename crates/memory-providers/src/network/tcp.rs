@@ -6,12 +6,14 @@ use std::fmt;
 use std::future::{Future, poll_fn};
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 
 use samestep_provider_traits::{BufResult, IoBuf, IoBufMut, TcpListener, TcpStream};
 
 use super::{Ports, add_waiter, find_socket, take_address};
+use crate::executor::Core;
 
 /// A listening socket of a [`MemoryNetworkProvider`](super::MemoryNetworkProvider).
 pub struct MemoryTcpListener {
@@ -83,6 +85,7 @@ pub(super) struct Backlog {
 #[derive(Clone)]
 pub struct MemoryTcpStream {
     end: Rc<End>,
+    core: Rc<Core>,
 }
 
 impl MemoryTcpStream {
@@ -94,10 +97,10 @@ impl MemoryTcpStream {
         let (one, two) = (Rc::<Pipe>::default(), Rc::<Pipe>::default());
         let near = End { incoming: Rc::clone(&one), outgoing: Rc::clone(&two), local, peer: address };
         let far = End { incoming: two, outgoing: one, local: address, peer: local };
-        backlog.waiting.borrow_mut().push_back(Self { end: Rc::new(far) });
+        backlog.waiting.borrow_mut().push_back(Self { end: Rc::new(far), core: Rc::clone(&ports.core) });
         let acceptors = backlog.acceptors.take();
         acceptors.into_iter().for_each(Waker::wake);
-        Ok(Self { end: Rc::new(near) })
+        Ok(Self { end: Rc::new(near), core: Rc::clone(&ports.core) })
     }
 }
 
@@ -113,8 +116,11 @@ impl fmt::Debug for MemoryTcpStream {
 impl TcpStream for MemoryTcpStream {
     fn read<B: IoBufMut>(&self, buf: B) -> impl Future<Output = BufResult<usize, B>> + use<B> {
         let end = Rc::clone(&self.end);
+        let mut budget = self.core.spend_budget();
         let mut buf = Some(buf);
         poll_fn(move |cx| {
+            ready!(Pin::new(&mut budget).poll(cx));
+
             let target = buf.as_mut().expect("a future must not be polled after it has completed");
             let count = ready!(end.incoming.poll_read(cx, target));
             Poll::Ready((count, buf.take().expect("the buffer must be there until the operation completes")))
@@ -123,8 +129,11 @@ impl TcpStream for MemoryTcpStream {
 
     fn write<B: IoBuf>(&self, buf: B) -> impl Future<Output = BufResult<usize, B>> + use<B> {
         let end = Rc::clone(&self.end);
+        let mut budget = self.core.spend_budget();
         let mut buf = Some(buf);
         poll_fn(move |cx| {
+            ready!(Pin::new(&mut budget).poll(cx));
+
             let bytes = buf.as_ref().expect("a future must not be polled after it has completed").as_bytes();
             let count = ready!(end.outgoing.poll_write(cx, bytes));
             Poll::Ready((count, buf.take().expect("the buffer must be there until the operation completes")))
@@ -133,12 +142,17 @@ impl TcpStream for MemoryTcpStream {
 
     fn poll_send(&self, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Option<Poll<io::Result<usize>>> {
         let first = slices.iter().find(|slice| !slice.is_empty());
+        if first.is_some() && self.poll_budget(cx).is_pending() {
+            return Some(Poll::Pending);
+        }
         Some(self.end.outgoing.poll_write(cx, first.map_or(&[], |slice| slice)))
     }
 
     fn shutdown(&self) -> impl Future<Output = io::Result<()>> + use<> {
         let end = Rc::clone(&self.end);
+        let budget = self.core.spend_budget();
         async move {
+            budget.await;
             end.outgoing.end();
             Ok(())
         }
@@ -146,11 +160,13 @@ impl TcpStream for MemoryTcpStream {
 
     async fn close(self) -> io::Result<()> {
         self.end.hang_up();
+        self.core.spend_budget().await;
         Ok(())
     }
 
     async fn reset(self) -> io::Result<()> {
         self.end.reset();
+        self.core.spend_budget().await;
         Ok(())
     }
 
@@ -160,6 +176,10 @@ impl TcpStream for MemoryTcpStream {
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {
         Ok(self.end.peer)
+    }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.core.poll_budget(cx)
     }
 }
 

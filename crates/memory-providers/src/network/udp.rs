@@ -50,6 +50,7 @@ impl UdpSocket for MemoryUdpSocket {
     ) -> impl Future<Output = BufResult<usize, B>> + use<B> {
         let (ports, sender) = (Rc::clone(&self.ports), self.mailbox.address);
         async move {
+            ports.core.spend_budget().await;
             let sent = deliver(&ports, sender, target, buf.as_bytes());
             (sent, buf)
         }

@@ -5,8 +5,9 @@ use std::fmt;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
+use std::task::{Context, Poll};
 
-use samestep_provider_traits::simulator::{Contents, Inodes, User};
+use samestep_provider_traits::simulator::{Contents, Inodes, User, spend_budget};
 use samestep_provider_traits::{Attributes, DirEntry, FileKind, Metadata, Space, TimeProvider};
 
 use super::tree::{NodeId, Tree};
@@ -71,6 +72,14 @@ impl MemoryDisk {
 
     pub(crate) fn with_clock(self, clock: MemoryTimeProvider) -> Self {
         Self { clock: Some(clock), ..self }
+    }
+
+    pub(super) fn poll_budget(&self, cx: &Context<'_>) -> Poll<()> {
+        self.clock.as_ref().map_or(Poll::Ready(()), |clock| clock.core.poll_budget(cx))
+    }
+
+    pub(super) fn spend_budget(&self) -> impl Future<Output = ()> {
+        spend_budget(|cx| self.poll_budget(cx))
     }
 
     pub(super) fn with_user(&self, user: User) -> Self {

@@ -6,6 +6,7 @@ use std::future::Future;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::rc::Rc;
+use std::task::{Context, Poll};
 
 use samestep_provider_traits::{
     Access, Alignment, Attributes, BufResult, Creation, File, IoBuf, IoBufMut, Metadata, OpenOptions,
@@ -75,6 +76,7 @@ impl MemoryFile {
     ) -> impl Future<Output = io::Result<T>> + use<T, F> {
         let open = Rc::clone(&self.open);
         async move {
+            open.disk.spend_budget().await;
             open.check()?;
             operate(&open)
         }
@@ -155,6 +157,7 @@ impl File for MemoryFile {
     ) -> impl Future<Output = BufResult<usize, B>> + use<B> {
         let open = Rc::clone(&self.open);
         async move {
+            open.disk.spend_budget().await;
             let count = open.read(&mut buf, offset);
             (count, buf)
         }
@@ -163,6 +166,7 @@ impl File for MemoryFile {
     fn write_at<B: IoBuf>(&self, buf: B, offset: u64) -> impl Future<Output = BufResult<usize, B>> + use<B> {
         let open = Rc::clone(&self.open);
         async move {
+            open.disk.spend_budget().await;
             let count = open.write(buf.as_bytes(), offset);
             (count, buf)
         }
@@ -199,6 +203,7 @@ impl File for MemoryFile {
 
     async fn close(self) -> io::Result<()> {
         self.open.is_closed.set(true);
+        self.open.disk.spend_budget().await;
         Ok(())
     }
 
@@ -208,6 +213,10 @@ impl File for MemoryFile {
 
     fn is_direct(&self) -> bool {
         false
+    }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.open.disk.poll_budget(cx)
     }
 }
 

@@ -5,10 +5,11 @@ mod file;
 mod tree;
 
 use std::fmt;
-use std::future::{Future, ready};
+use std::future::Future;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::task::{Context, Poll};
 
 use samestep_provider_traits::simulator::{Contents, Inodes, User};
 use samestep_provider_traits::{
@@ -20,7 +21,8 @@ pub use file::MemoryFile;
 
 /// The files of a [`MemoryWorld`](crate::MemoryWorld), on its [`MemoryDisk`].
 ///
-/// Operations complete at their first poll. Direct I/O is not supported.
+/// Operations complete at their first poll, unless the task has spent its
+/// [budget](samestep_provider_traits#calls-that-never-wait). Direct I/O is not supported.
 #[derive(Clone, Debug)]
 pub struct MemoryStorageProvider {
     disk: MemoryDisk,
@@ -42,7 +44,10 @@ impl MemoryStorageProvider {
         operate: F,
     ) -> impl Future<Output = io::Result<T>> + use<T, F> {
         let (disk, path) = (self.disk.clone(), relative_path(path));
-        async move { operate(&disk, &path?) }
+        async move {
+            disk.spend_budget().await;
+            operate(&disk, &path?)
+        }
     }
 }
 
@@ -99,7 +104,7 @@ impl StorageProvider for MemoryStorageProvider {
     }
 
     fn space(&self) -> impl Future<Output = io::Result<Space>> + use<> {
-        ready(Ok(self.disk.space()))
+        self.at(Path::new(""), |disk, _| Ok(disk.space()))
     }
 
     fn create_entry(&self, path: &Path, mut entry: NewEntry) -> impl Future<Output = io::Result<()>> + use<> {
@@ -153,6 +158,10 @@ impl StorageProvider for MemoryStorageProvider {
 
     fn as_user(&self, user: &User) -> Self {
         Self::new(self.disk.with_user(user.clone()))
+    }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.disk.poll_budget(cx)
     }
 }
 

@@ -55,3 +55,8 @@ fn storage_keeps_the_contract() {
     contract::check(&Memory, &contract::storage::append_cases());
     contract::check(&Memory, &contract::storage::folder_removal_cases());
 }
+
+#[test]
+fn loops_over_ready_calls_yield() {
+    contract::check(&Memory, &contract::loops::cases());
+}

@@ -37,6 +37,9 @@ pub struct PollStream<S> {
     stream: S,
     reading: Mode<DirectReading<S>, Reading>,
     writing: Mode<DirectWriting<S>, Writing>,
+    poll_budget: fn(&S, &mut Context<'_>) -> Poll<()>,
+    /// Whether the last write took no byte. Such a write may not reach the stream, so the next one spends budget here.
+    may_spin: bool,
 }
 
 enum Mode<D, B> {
@@ -64,7 +67,7 @@ impl<S: TcpStream> PollStream<S> {
             .map_or_else(|| Mode::Buffered(Box::new(Reading::new(&stream, buffer_bytes))), Mode::Direct);
         let writing = DirectWriting::new(&stream)
             .map_or_else(|| Mode::Buffered(Box::new(Writing::new(&stream, buffer_bytes))), Mode::Direct);
-        Self { stream, reading, writing }
+        Self { stream, reading, writing, poll_budget: S::poll_budget, may_spin: false }
     }
 
     /// The wrapped stream. Do not read from it directly: the `PollStream` would miss those bytes, and may already have
@@ -135,10 +138,15 @@ impl<S> PollStream<S> {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        match &mut self.writing {
+        if self.may_spin {
+            ready!((self.poll_budget)(&self.stream, cx));
+        }
+        let written = match &mut self.writing {
             Mode::Direct(writing) => writing.poll_write(&self.stream, cx, slices),
             Mode::Buffered(writing) => writing.poll_write(cx, &mut slices.iter().map(|slice| &**slice)),
-        }
+        };
+        self.may_spin = matches!(written, Poll::Ready(Ok(0) | Err(_)));
+        written
     }
 
     /// Waits until the stream has all written bytes.

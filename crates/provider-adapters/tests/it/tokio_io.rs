@@ -160,3 +160,17 @@ fn write_to_a_closed_peer_eventually_fails() {
         near.flush().await.unwrap_err();
     });
 }
+
+#[test]
+fn a_loop_of_failing_writes_yields() {
+    run(|world| async move {
+        let (mut near, _far) = pair(&world, 64).await;
+        near.shutdown().await.unwrap();
+        let writes = async {
+            for _ in 0..1000 {
+                near.write(b"x").await.unwrap_err();
+            }
+        };
+        assert!(poll_once(pin!(writes)).await.is_pending());
+    });
+}

@@ -22,6 +22,7 @@
 //! A case is an async function over [`Providers`], and each runs in a fresh environment. If a case needs a feature
 //! that the harness lacks, such as a power cut, it is skipped. The skipped cases are printed and counted.
 
+pub mod loops;
 pub mod network;
 pub mod random;
 pub mod storage;

@@ -58,8 +58,8 @@ const POLLS_MAX: u64 = 1024;
 /// Each poll is an event of the run, so a loop that is already detected gets few.
 const POLLS_AFTER_PAUSE_MAX: u64 = 4;
 /// The pause grows, so that a short loop takes little time, and a long wait takes few polls.
-const PAUSE_MIN: Duration = Duration::from_micros(1);
-const PAUSE_MAX: Duration = Duration::from_millis(1);
+pub(super) const PAUSE_MIN: Duration = Duration::from_micros(1);
+pub(super) const PAUSE_MAX: Duration = Duration::from_millis(1);
 
 #[cfg(test)]
 mod tests {

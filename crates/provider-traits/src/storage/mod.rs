@@ -3,12 +3,14 @@
 mod entry;
 pub(crate) mod inodes;
 
-use std::future::{Future, Ready, ready};
+use std::future::Future;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
+use std::task::{Context, Poll};
 
 use crate::BufResult;
+use crate::budget::spend_budget;
 use crate::io_buf::{IoBuf, IoBufMut};
 
 pub use entry::{Attributes, DirEntry, FileKind, Metadata, NewEntry};
@@ -72,7 +74,7 @@ pub trait StorageProvider: Clone + 'static {
     /// [`NotADirectory`](io::ErrorKind::NotADirectory) if it is a file, and
     /// [`Unsupported`](io::ErrorKind::Unsupported) if the implementation lacks this method.
     fn remove_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<Self> {
-        unsupported("remove_dir", path)
+        unsupported(self, "remove_dir", path)
     }
 
     /// The entries of the directory at `path`, sorted by the bytes of their names.
@@ -106,7 +108,7 @@ pub trait StorageProvider: Clone + 'static {
         let (storage, path) = (self.clone(), path.to_owned());
         async move {
             if !matches!(entry, NewEntry::Directory { .. }) {
-                return unsupported("create_entry", &path).await;
+                return unsupported(&storage, "create_entry", &path).await;
             }
             if exists(&storage, &path).await? {
                 return Err(io::ErrorKind::AlreadyExists.into());
@@ -123,7 +125,7 @@ pub trait StorageProvider: Clone + 'static {
     /// [`InvalidInput`](io::ErrorKind::InvalidInput) if the entry is not a symbolic link. By default,
     /// [`Unsupported`](io::ErrorKind::Unsupported).
     fn read_link(&self, path: &Path) -> impl Future<Output = io::Result<PathBuf>> + use<Self> {
-        unsupported("read_link", path)
+        unsupported(self, "read_link", path)
     }
 
     /// Swaps the entries at `a` and `b`, like `RENAME_EXCHANGE`. A power cut keeps the whole swap or none of it. The
@@ -135,7 +137,7 @@ pub trait StorageProvider: Clone + 'static {
     /// [`Unsupported`](io::ErrorKind::Unsupported).
     fn exchange(&self, a: &Path, b: &Path) -> impl Future<Output = io::Result<()>> + use<Self> {
         let _ = b;
-        unsupported("exchange", a)
+        unsupported(self, "exchange", a)
     }
 
     /// Changes the permissions or times of the entry at `path`.
@@ -149,7 +151,7 @@ pub trait StorageProvider: Clone + 'static {
         attributes: Attributes,
     ) -> impl Future<Output = io::Result<()>> + use<Self> {
         let _ = attributes;
-        unsupported("set_attributes", path)
+        unsupported(self, "set_attributes", path)
     }
 
     /// Puts a durable file with `contents` and the permissions `mode` at `path`, and creates missing parents. With
@@ -194,6 +196,12 @@ pub trait StorageProvider: Clone + 'static {
     #[doc(hidden)]
     fn as_user(&self, _user: &inodes::User) -> Self {
         self.clone()
+    }
+
+    /// Spends the budget of one call, like [`TcpStream::poll_budget`](crate::TcpStream::poll_budget).
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let _ = cx;
+        Poll::Ready(())
     }
 }
 
@@ -268,7 +276,11 @@ pub trait File: Clone + 'static {
     /// By default, [`Unsupported`](io::ErrorKind::Unsupported).
     fn set_attributes(&self, attributes: Attributes) -> impl Future<Output = io::Result<()>> + use<Self> {
         let _ = attributes;
-        unsupported("set_attributes", Path::new("an open file"))
+        let file = self.clone();
+        async move {
+            spend_budget(|cx| file.poll_budget(cx)).await;
+            Err(not_implemented("set_attributes", Path::new("an open file")))
+        }
     }
 
     /// Waits for all operations in flight, and closes the file for all handles. Fails with the error of a write whose
@@ -313,6 +325,9 @@ pub trait File: Clone + 'static {
         let file = self.clone();
         async move {
             let total = buf.bytes_init();
+            if total == 0 {
+                spend_budget(|cx| file.poll_budget(cx)).await;
+            }
             let mut rest = buf.slice(0..total);
             let mut at = offset;
             while rest.bytes_init() > 0 {
@@ -345,6 +360,9 @@ pub trait File: Clone + 'static {
         let file = self.clone();
         async move {
             let total = buf.bytes_total();
+            if total == 0 {
+                spend_budget(|cx| file.poll_budget(cx)).await;
+            }
             let mut rest = buf.slice_mut(0..total);
             let mut at = offset;
             while rest.bytes_total() > 0 {
@@ -381,6 +399,12 @@ pub trait File: Clone + 'static {
                 failed => failed,
             }
         }
+    }
+
+    /// Spends the budget of one call, like [`TcpStream::poll_budget`](crate::TcpStream::poll_budget).
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let _ = cx;
+        Poll::Ready(())
     }
 }
 
@@ -566,7 +590,20 @@ async fn exists(storage: &impl StorageProvider, path: &Path) -> io::Result<bool>
     }
 }
 
-fn unsupported<T>(method: &str, path: &Path) -> Ready<io::Result<T>> {
+fn unsupported<S: StorageProvider, T>(
+    storage: &S,
+    method: &str,
+    path: &Path,
+) -> impl Future<Output = io::Result<T>> + use<S, T> {
+    let storage = storage.clone();
+    let error = not_implemented(method, path);
+    async move {
+        spend_budget(|cx| storage.poll_budget(cx)).await;
+        Err(error)
+    }
+}
+
+fn not_implemented(method: &str, path: &Path) -> io::Error {
     let message = format!("{}: this storage provider does not implement {method}", path.display());
-    ready(Err(io::Error::new(io::ErrorKind::Unsupported, message)))
+    io::Error::new(io::ErrorKind::Unsupported, message)
 }

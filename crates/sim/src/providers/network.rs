@@ -1,12 +1,13 @@
 //! The network of a node.
 
+use std::cell::Cell;
 use std::fmt;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use samestep_provider_traits::{
@@ -45,6 +46,7 @@ impl NetworkProvider for SimNetworkProvider {
     fn bind(&self, address: SocketAddr) -> impl Future<Output = io::Result<SimTcpListener>> + use<> {
         let boot_id = self.boot_id;
         async move {
+            boot_id.world.spend_budget().await;
             Delay::new(boot_id).await;
             let bound = with_network(boot_id, |network, _, node| network.listen(node, address))?;
             let (id, address) = bound?;
@@ -55,6 +57,7 @@ impl NetworkProvider for SimNetworkProvider {
     fn connect(&self, address: SocketAddr) -> impl Future<Output = io::Result<SimTcpStream>> + use<> {
         let boot_id = self.boot_id;
         async move {
+            boot_id.world.spend_budget().await;
             let begun =
                 with_network(boot_id, |network, kernel, node| network.connect(kernel, node, address))?;
             let begun = begun.inspect_err(|_| {
@@ -78,6 +81,7 @@ impl NetworkProvider for SimNetworkProvider {
     fn bind_udp(&self, address: SocketAddr) -> impl Future<Output = io::Result<SimUdpSocket>> + use<> {
         let boot_id = self.boot_id;
         async move {
+            boot_id.world.spend_budget().await;
             Delay::new(boot_id).await;
             let bound = with_network(boot_id, |network, _, node| network.bind_datagrams(node, address))?;
             let (id, address) = bound?;
@@ -88,12 +92,17 @@ impl NetworkProvider for SimNetworkProvider {
     fn lookup(&self, host: &str, port: u16) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + use<> {
         let (boot_id, host) = (self.boot_id, host.to_owned());
         async move {
+            boot_id.world.spend_budget().await;
             Delay::new(boot_id).await;
             let found = with_network(boot_id, |network, kernel, node| network.lookup(kernel, node, &host))?;
             let found = found.inspect_err(|error| note_error(boot_id, error.to_string()));
             let ips = found.map_err(|error| io::Error::new(error.kind(), error))?;
             Ok(ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect())
         }
+    }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.boot_id.world.poll_budget(cx)
     }
 }
 
@@ -144,7 +153,9 @@ impl TcpListener for SimTcpListener {
 
     fn accept(&self) -> impl Future<Output = io::Result<(SimTcpStream, SocketAddr)>> + use<> {
         let (world, id) = (self.world, self.id);
+        let mut budget = world.spend_budget();
         poll_fn(move |cx| {
+            ready!(Pin::new(&mut budget).poll(cx));
             let accepted = poll_in(
                 world,
                 cx,
@@ -190,7 +201,7 @@ pub struct SimTcpStream {
 impl SimTcpStream {
     fn new(world: WorldId, accepted: Accepted) -> Self {
         let Accepted { end: id, local, peer } = accepted;
-        Self { end: Rc::new(End { world, id, local, peer }) }
+        Self { end: Rc::new(End { world, id, local, peer, may_spin: Cell::new(false) }) }
     }
 
     /// Closes the connection with a reset, without waiting for bytes in flight. Bytes that the peer has not read when
@@ -262,16 +273,21 @@ impl TcpStream for SimTcpStream {
 
     fn shutdown(&self) -> impl Future<Output = io::Result<()>> + use<> {
         let end = Rc::clone(&self.end);
-        async move { Ok(enter(end.world, |core| core.network.shutdown(&mut core.kernel, end.id))?) }
+        async move {
+            end.world.spend_budget().await;
+            Ok(enter(end.world, |core| core.network.shutdown(&mut core.kernel, end.id))?)
+        }
     }
 
     async fn close(self) -> io::Result<()> {
         self.end.close();
+        self.end.world.spend_budget().await;
         Ok(())
     }
 
     async fn reset(self) -> io::Result<()> {
         self.abort();
+        self.end.world.spend_budget().await;
         Ok(())
     }
 
@@ -293,6 +309,10 @@ impl TcpStream for SimTcpStream {
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {
         Ok(self.end.peer)
+    }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.end.world.poll_budget(cx)
     }
 }
 
@@ -322,6 +342,9 @@ impl<B: IoBufMut> Future for ReadExact<B> {
     #[inline(always)]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let Self { end, buf, filled, total } = self.get_mut();
+        if *total == 0 {
+            ready!(end.world.poll_budget(cx));
+        }
         let outcome = loop {
             if *filled >= *total {
                 break Ok(());
@@ -357,6 +380,9 @@ impl<B: IoBuf> Future for WriteAll<B> {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let Self { end, buf, sent } = self.get_mut();
         let bytes = buf.as_ref().expect("the future was polled after it was ready").as_bytes();
+        if bytes.is_empty() {
+            ready!(end.world.poll_budget(cx));
+        }
         let outcome = loop {
             let rest = &bytes[*sent..];
             if rest.is_empty() {
@@ -378,6 +404,9 @@ struct End {
     id: EndId,
     local: SocketAddr,
     peer: SocketAddr,
+    /// Whether the last read or write returned without a byte. Transfers end when a buffer is empty or full, so only the
+    /// calls after such a result spend budget.
+    may_spin: Cell<bool>,
 }
 
 /// Copies `bytes` into a buffer after its first `filled` bytes. Returns how many fitted.
@@ -409,6 +438,7 @@ impl End {
         len_max: usize,
         take: impl FnOnce(&[u8]) -> usize,
     ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_budget(cx));
         let mut is_ours = true;
         let read = enter(self.world, |WorldState { network, kernel, .. }| {
             network.read(kernel, self.id, len_max, take, || {
@@ -420,7 +450,7 @@ impl End {
         if !is_ours {
             self.wait_to_read(cx.waker().clone());
         }
-        read.map_err(|kind| self.error(kind))
+        read.map(|count| self.note_result(count))
     }
 
     #[cold]
@@ -431,13 +461,14 @@ impl End {
     /// Writes from the front of `bytes`. If there is no space, registers the task's waker.
     #[inline(never)]
     fn poll_write(&self, cx: &Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        ready!(self.poll_budget(cx));
         let written = enter(self.world, |WorldState { network, kernel, .. }| {
             network.try_write_inline(kernel, self.id, bytes)
         });
         if written.is_pending() {
             self.write_or_wait(cx, bytes)
         } else {
-            written.map_err(|kind| self.error(kind))
+            written.map(|count| self.note_result(count))
         }
     }
 
@@ -447,11 +478,29 @@ impl End {
         let written = enter_with_waker(self.world, cx, |WorldState { network, kernel, .. }, waker| {
             network.write(kernel, self.id, bytes, || waker.take())
         });
-        written.map_err(|kind| self.error(kind))
+        written.map(|count| self.note_result(count))
+    }
+
+    #[inline]
+    fn poll_budget(&self, cx: &Context<'_>) -> Poll<()> {
+        if self.may_spin.get() {
+            ready!(self.world.poll_budget(cx));
+            self.may_spin.set(false);
+        }
+        Poll::Ready(())
+    }
+
+    #[inline]
+    fn note_result(&self, count: Result<usize, io::ErrorKind>) -> io::Result<usize> {
+        if count == Ok(0) {
+            self.may_spin.set(true);
+        }
+        count.map_err(|kind| self.error(kind))
     }
 
     #[cold]
     fn error(&self, kind: io::ErrorKind) -> io::Error {
+        self.may_spin.set(true);
         self.note_failure();
         kind.into()
     }
@@ -489,6 +538,7 @@ impl UdpSocket for SimUdpSocket {
     ) -> impl Future<Output = BufResult<usize, B>> + use<B> {
         let (world, id) = (self.world, self.id);
         async move {
+            world.spend_budget().await;
             let sent =
                 enter(world, |core| core.network.send_datagram(&mut core.kernel, id, buf.as_bytes(), target));
             (sent.map_err(Into::into), buf)
@@ -501,7 +551,9 @@ impl UdpSocket for SimUdpSocket {
     ) -> impl Future<Output = BufResult<(usize, SocketAddr), B>> + use<B> {
         let (world, id) = (self.world, self.id);
         let mut buf = Some(buf);
+        let mut budget = world.spend_budget();
         poll_fn(move |cx| {
+            ready!(Pin::new(&mut budget).poll(cx));
             let target = buf.as_mut().expect("the future was polled after it was ready");
             let outcome = poll_in(
                 world,

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use samestep_provider_traits::simulator::{Contents, Inodes, Layout, User};
 use samestep_provider_traits::{
@@ -63,12 +63,13 @@ impl SimStorageProvider {
     }
 
     /// Checks `path`, and makes a call with a request for it.
-    fn at(&self, path: &Path, request: impl FnOnce(PathBuf) -> Request) -> io::Result<Call> {
-        relative_path(path).map(|path| Call {
-            boot_id: self.boot_id,
-            user: self.user,
-            stage: Stage::New(request(path)),
-        })
+    fn at(&self, path: &Path, request: impl FnOnce(PathBuf) -> Request) -> Call {
+        self.call(relative_path(path).map(request))
+    }
+
+    fn call(&self, request: io::Result<Request>) -> Call {
+        let stage = request.map_or_else(Stage::Invalid, Stage::New);
+        Call { boot_id: self.boot_id, user: self.user, stage, has_spent_budget: false }
     }
 }
 
@@ -79,7 +80,7 @@ impl StorageProvider for SimStorageProvider {
     fn open(&self, path: &Path, options: OpenOptions) -> impl Future<Output = io::Result<SimFile>> + use<> {
         let (boot_id, call) = (self.boot_id, self.at(path, |path| Request::Open { path, options }));
         async move {
-            let Response::File(file) = call?.await? else { unreachable!("expected a file") };
+            let Response::File(file) = call.await? else { unreachable!("expected a file") };
             let direct = options
                 .is_direct()
                 .then(|| enter(boot_id.world, |core| core.disks.direct_alignment(file.node)));
@@ -93,7 +94,7 @@ impl StorageProvider for SimStorageProvider {
 
     fn rename(&self, from: &Path, to: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         let to = relative_path(to);
-        done(to.and_then(|to| self.at(from, |from| Request::Rename { from, to })))
+        done(self.call(to.and_then(|to| Ok(Request::Rename { from: relative_path(from)?, to }))))
     }
 
     fn remove(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
@@ -107,7 +108,7 @@ impl StorageProvider for SimStorageProvider {
     fn list(&self, path: &Path) -> impl Future<Output = io::Result<Vec<DirEntry>>> + use<> {
         let call = self.at(path, |path| Request::List { path });
         async move {
-            let Response::List(entries) = call?.await? else { unreachable!("expected a list") };
+            let Response::List(entries) = call.await? else { unreachable!("expected a list") };
             Ok(entries)
         }
     }
@@ -123,7 +124,7 @@ impl StorageProvider for SimStorageProvider {
     fn lock(&self, path: &Path) -> impl Future<Output = io::Result<SimLock>> + use<> {
         let (boot_id, call) = (self.boot_id, self.at(path, |path| Request::Lock { path }));
         async move {
-            let Response::Lock(lock) = call?.await? else { unreachable!("expected a lock") };
+            let Response::Lock(lock) = call.await? else { unreachable!("expected a lock") };
             Ok(SimLock { boot_id, lock })
         }
     }
@@ -143,19 +144,21 @@ impl StorageProvider for SimStorageProvider {
             }
             other => Ok(other),
         };
-        done(entry.and_then(|entry| self.at(path, |path| Request::CreateEntry { path, entry })))
+        done(
+            self.call(entry.and_then(|entry| Ok(Request::CreateEntry { path: relative_path(path)?, entry }))),
+        )
     }
 
     fn read_link(&self, path: &Path) -> impl Future<Output = io::Result<PathBuf>> + use<> {
         let call = self.at(path, |path| Request::ReadLink { path });
         async move {
-            let Response::Path(target) = call?.await? else { unreachable!("expected a path") };
+            let Response::Path(target) = call.await? else { unreachable!("expected a path") };
             Ok(target)
         }
     }
 
     fn exchange(&self, a: &Path, b: &Path) -> impl Future<Output = io::Result<()>> + use<> {
-        done(relative_path(b).and_then(|b| self.at(a, |a| Request::Exchange { a, b })))
+        done(self.call(relative_path(b).and_then(|b| Ok(Request::Exchange { a: relative_path(a)?, b }))))
     }
 
     fn set_attributes(
@@ -174,6 +177,7 @@ impl StorageProvider for SimStorageProvider {
     ) -> impl Future<Output = io::Result<()>> + use<> {
         let (disk, path) = (DirectDisk(self.boot_id), path.to_owned());
         async move {
+            disk.0.world.spend_budget().await;
             let mut attributes = Attributes::default();
             attributes.mode = Some(mode);
             disk.preload(&path, contents.as_deref().map_or(Contents::Directory, Contents::File), attributes)
@@ -189,6 +193,10 @@ impl StorageProvider for SimStorageProvider {
     fn as_user(&self, user: &User) -> Self {
         let BootId { world, node, .. } = self.boot_id;
         Self { user: node.map(|node| enter(world, |core| core.disks.user_id(node, user))), ..*self }
+    }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.boot_id.world.poll_budget(cx)
     }
 }
 
@@ -256,6 +264,8 @@ impl File for SimFile {
             let bytes = buf.bytes_total();
             let checked = if bytes == 0 { Ok(()) } else { open.check_address(buf.stable_ptr()) };
             if let Err(error) = checked {
+                open.boot_id.world.spend_budget().await;
+
                 return (Err(error), buf);
             }
             let mut call = Call::new(open.boot_id, Request::Read { file: open.file, offset, bytes });
@@ -273,6 +283,8 @@ impl File for SimFile {
             let bytes = buf.as_bytes();
             let checked = if bytes.is_empty() { Ok(()) } else { open.check_address(bytes.as_ptr()) };
             if let Err(error) = checked {
+                open.boot_id.world.spend_budget().await;
+
                 return (Err(error), buf);
             }
             let mut call = Call::new(open.boot_id, Request::Write { file: open.file, offset });
@@ -287,35 +299,35 @@ impl File for SimFile {
     }
 
     fn sync_data(&self) -> impl Future<Output = io::Result<()>> + use<> {
-        done(Ok(self.call(|file| Request::Sync { file, is_data_only: true, range: None })))
+        done(self.call(|file| Request::Sync { file, is_data_only: true, range: None }))
     }
 
     /// Differs from [`sync_data`](File::sync_data) only with [`Test::ext4_disks`](crate::Test::ext4_disks). The default
     /// disk does not roll back permissions and times in a power cut.
     fn sync_all(&self) -> impl Future<Output = io::Result<()>> + use<> {
-        done(Ok(self.call(|file| Request::Sync { file, is_data_only: false, range: None })))
+        done(self.call(|file| Request::Sync { file, is_data_only: false, range: None }))
     }
 
     fn allocate(&self, length: u64) -> impl Future<Output = io::Result<()>> + use<> {
-        done(Ok(self.call(|file| Request::Allocate { file, length })))
+        done(self.call(|file| Request::Allocate { file, length }))
     }
 
     fn set_len(&self, length: u64) -> impl Future<Output = io::Result<()>> + use<> {
-        done(Ok(self.call(|file| Request::SetLen { file, length })))
+        done(self.call(|file| Request::SetLen { file, length }))
     }
 
     fn metadata(&self) -> impl Future<Output = io::Result<Metadata>> + use<> {
-        metadata(Ok(self.call(|file| Request::FileMetadata { file })))
+        metadata(self.call(|file| Request::FileMetadata { file }))
     }
 
     fn set_attributes(&self, attributes: Attributes) -> impl Future<Output = io::Result<()>> + use<> {
-        done(Ok(self.call(|file| Request::SetFileAttributes { file, attributes })))
+        done(self.call(|file| Request::SetFileAttributes { file, attributes }))
     }
 
     fn close(self) -> impl Future<Output = io::Result<()>> + use<> {
         let call = self.call(|file| Request::Close { file });
         async move {
-            let outcome = done(Ok(call)).await;
+            let outcome = done(call).await;
             drop(self);
             outcome
         }
@@ -335,7 +347,7 @@ impl File for SimFile {
     ) -> Option<Pin<Box<dyn Future<Output = io::Result<()>>>>> {
         // In the runs of old replay lines, each sync covered its whole file.
         let range = enter(self.open.boot_id.world, |core| !core.programs.is_legacy).then_some(range);
-        Some(Box::pin(done(Ok(self.call(|file| Request::Sync { file, is_data_only: true, range })))))
+        Some(Box::pin(done(self.call(|file| Request::Sync { file, is_data_only: true, range }))))
     }
 
     fn note_mapped_writes(&self, are_in_flight: bool) {
@@ -349,6 +361,10 @@ impl File for SimFile {
         enter(self.open.boot_id.world, |core| {
             if core.programs.is_legacy { None } else { core.disks.layout(self.open.file, window_bytes) }
         })
+    }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.open.boot_id.world.poll_budget(cx)
     }
 }
 
@@ -382,12 +398,12 @@ fn no_disk() -> io::Error {
     io::Error::new(ErrorKind::Unsupported, "the test itself has no disk: use the providers of a node")
 }
 
-async fn done(call: io::Result<Call>) -> io::Result<()> {
-    call?.await.map(drop)
+async fn done(call: Call) -> io::Result<()> {
+    call.await.map(drop)
 }
 
-async fn metadata(call: io::Result<Call>) -> io::Result<Metadata> {
-    let Response::Metadata(metadata) = call?.await? else { unreachable!("expected metadata") };
+async fn metadata(call: Call) -> io::Result<Metadata> {
+    let Response::Metadata(metadata) = call.await? else { unreachable!("expected metadata") };
     Ok(metadata)
 }
 
@@ -396,21 +412,29 @@ struct Call {
     boot_id: BootId,
     user: Option<UserId>,
     stage: Stage,
+    has_spent_budget: bool,
 }
 
 enum Stage {
     New(Request),
+    Invalid(io::Error),
     InFlight(OperationId),
     Over,
 }
 
 impl Call {
     fn new(boot_id: BootId, request: Request) -> Self {
-        Self { boot_id, user: None, stage: Stage::New(request) }
+        Self { boot_id, user: None, stage: Stage::New(request), has_spent_budget: false }
     }
 
     fn poll_with(&mut self, bytes: &[u8], cx: &Context<'_>) -> Poll<Completion> {
+        if !std::mem::replace(&mut self.has_spent_budget, true) {
+            ready!(self.boot_id.world.poll_budget(cx));
+        }
         let stage = std::mem::replace(&mut self.stage, Stage::Over);
+        if let Stage::Invalid(error) = stage {
+            return Poll::Ready(Completion { outcome: Err(error), buffer: Vec::new() });
+        }
         let Some(node) = self.boot_id.node else {
             return Poll::Ready(Completion { outcome: Err(no_disk()), buffer: Vec::new() });
         };
@@ -421,7 +445,9 @@ impl Call {
                     core.disks.submit(&mut core.kernel, (node, boot), request, self.user, bytes)
                 }
                 Stage::InFlight(id) => id,
-                Stage::Over => panic!("the future of a disk operation was polled after it was ready"),
+                Stage::Invalid(_) | Stage::Over => {
+                    panic!("the future of a disk operation was polled after it was ready")
+                }
             };
             (core.disks.poll(&mut core.kernel, id, waker), id)
         });

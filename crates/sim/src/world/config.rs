@@ -1,6 +1,6 @@
 //! The configuration of a world.
 
-use samestep_provider_traits::simulator::DueSleeps;
+use samestep_provider_traits::simulator::{CallBudget, DueSleeps};
 
 use crate::disk::{Disks, StorageConfiguration};
 use crate::failure::diagnostics::Diagnostics;
@@ -159,6 +159,7 @@ impl WorldConfig {
             polls: 0,
             polls_before_instant: 0,
             due_sleeps: DueSleeps::default(),
+            call_budget: CallBudget::default(),
             schedule,
             polled: keeps_all.then(Vec::new),
             random,

@@ -28,7 +28,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use samestep_provider_traits::simulator::DueSleeps;
+use samestep_provider_traits::simulator::{CallBudget, DueSleeps};
 use samestep_provider_traits::{JoinError, JoinHandle};
 
 use crate::disk::{Disks, FaultBudget, StorageConfiguration};
@@ -130,6 +130,7 @@ pub(crate) struct WorldState {
     pub(crate) polls: u64,
     polls_before_instant: u64,
     due_sleeps: DueSleeps,
+    call_budget: CallBudget,
     schedule: Schedule,
     polled: Option<Vec<TaskId>>,
     /// The random numbers of the test itself.

@@ -6,9 +6,11 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use samestep_provider_traits::simulator::spend_budget;
+
 use crate::kernel::event_queue::EventId;
 use crate::kernel::fault_log::FaultFamily;
-use crate::kernel::task_waker::TaskRef;
+use crate::kernel::task_waker::{TaskRef, WorldId};
 use crate::kernel::time::SimTime;
 use crate::kernel::{NodeId, Wait};
 use crate::net::ChaosConfiguration;
@@ -145,6 +147,29 @@ impl Drop for SleepFuture {
 impl fmt::Debug for SleepFuture {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SleepFuture").field("until", &self.until).finish_non_exhaustive()
+    }
+}
+
+impl WorldId {
+    /// Counts a call that may complete without waiting. If the polled task loops over such calls, pauses the task.
+    #[inline(never)]
+    pub(crate) fn poll_budget(self, cx: &Context<'_>) -> Poll<()> {
+        let pause_end = try_enter(self, |core| {
+            core.call_budget.handle_call(core.kernel.task?.0, core.polls, core.kernel.now.since_start())
+        });
+        let Some(pause_end) = pause_end.flatten() else { return Poll::Ready(()) };
+        let until = SimTime::ZERO.after(pause_end);
+        let waker = cx.waker().clone();
+        enter(self, |WorldState { kernel, .. }| {
+            kernel.wait(Wait::Timer { until });
+            kernel.events.put(until, Due::Timer(TimerDue { waker, node: kernel.node, task: kernel.task }));
+        });
+        Poll::Pending
+    }
+
+    /// Like [`Self::poll_budget`], but pauses at most once.
+    pub(crate) fn spend_budget(self) -> impl Future<Output = ()> + Unpin {
+        spend_budget(move |cx| self.poll_budget(cx))
     }
 }
 

@@ -73,3 +73,8 @@ fn the_network_passes_the_contract_suite() {
         contract::check(&Fresh { config: WorldConfig::new(seed) }, &contract::network::reset_cases());
     }
 }
+
+#[test]
+fn loops_over_ready_calls_yield() {
+    contract::check(&Fresh { config: WorldConfig::new(1) }, &contract::loops::cases());
+}

@@ -8,11 +8,14 @@ mod udp;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
+use std::task::{Context, Poll};
 
 use samestep_provider_traits::NetworkProvider;
 
 pub use tcp::{TokioTcpListener, TokioTcpStream};
 pub use udp::TokioUdpSocket;
+
+use crate::budget;
 
 /// The operating system's network. A socket belongs to the runtime on which it was opened.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,5 +51,9 @@ impl NetworkProvider for TokioNetworkProvider {
     /// [`InvalidInput`](io::ErrorKind::InvalidInput) and never reach the resolver.
     fn lookup(&self, host: &str, port: u16) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + use<> {
         names::lookup(host.to_owned(), port)
+    }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        budget::poll_spend(cx)
     }
 }

@@ -5,8 +5,11 @@ use std::net::SocketAddr;
 
 use samestep_provider_traits::parse_ip;
 
+use crate::budget;
+
 /// Returns the addresses of `host`, in the resolver's order.
 pub(super) async fn lookup(host: String, port: u16) -> io::Result<Vec<SocketAddr>> {
+    budget::charge().await;
     if let Some(address) = parse_ip(&host) {
         return Ok(vec![SocketAddr::new(address, port)]);
     }

@@ -5,7 +5,9 @@ use std::future::poll_fn;
 use std::io;
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll, Wake, Waker, ready};
+
+use crate::budget;
 
 /// The direction of a transfer.
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +67,9 @@ impl<S> Shared<S> {
         cx: &mut Context<'_>,
         operation: impl FnOnce(&S, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
+        if self.socket.borrow().is_none() {
+            ready!(budget::poll_spend(cx));
+        }
         let wakes_all = self.waiting(direction).wait(number, cx.waker());
         self.with(|socket| Ok(operation(socket, &mut Context::from_waker(&wakes_all))))?
     }

@@ -14,6 +14,7 @@ use tokio::io::Interest;
 use tokio::net;
 
 use super::shared::{Direction, Shared};
+use crate::budget;
 
 /// A listening TCP socket of the operating system.
 #[derive(Debug)]
@@ -23,6 +24,7 @@ pub struct TokioTcpListener {
 
 impl TokioTcpListener {
     pub(super) async fn bind(address: SocketAddr) -> io::Result<Self> {
+        budget::charge().await;
         let socket = net::TcpListener::bind(address).await?;
         Ok(Self { socket: Rc::new(Shared::new(socket)) })
     }
@@ -79,7 +81,7 @@ pub struct TokioTcpStream {
 
 impl TokioTcpStream {
     pub(super) async fn connect(address: SocketAddr) -> io::Result<Self> {
-        let stream = net::TcpStream::connect(address).await?;
+        let stream = budget::charge_error(net::TcpStream::connect(address).await).await?;
         stream.set_nodelay(true)?;
         Ok(Self::new(stream))
     }
@@ -96,6 +98,7 @@ impl TcpStream for TokioTcpStream {
         async move {
             let capacity = buf.bytes_total().min(READ_BYTES_MAX);
             if capacity == 0 {
+                budget::charge().await;
                 return (Ok(0), buf);
             }
             // Limits the buffer, because its uninitialised bytes are zeroed before each attempt.
@@ -119,6 +122,7 @@ impl TcpStream for TokioTcpStream {
         let socket = Rc::clone(&self.socket);
         async move {
             if buf.bytes_init() == 0 {
+                budget::charge().await;
                 return (Ok(0), buf);
             }
             let slices = [IoSlice::new(buf.as_bytes())];
@@ -157,13 +161,20 @@ impl TcpStream for TokioTcpStream {
 
     fn shutdown(&self) -> impl Future<Output = io::Result<()>> + use<> {
         let socket = Rc::clone(&self.socket);
-        async move { socket.with(|socket| shut(socket, Shutdown::Write)) }
+        async move {
+            let outcome = socket.with(|socket| shut(socket, Shutdown::Write));
+            budget::charge().await;
+            outcome
+        }
     }
 
     /// Closes the connection as the trait describes. Waiting calls on other handles fail: reads with
     /// [`NotConnected`](io::ErrorKind::NotConnected), writes with [`BrokenPipe`](io::ErrorKind::BrokenPipe).
     async fn close(self) -> io::Result<()> {
-        let Some(stream) = self.socket.take() else { return Ok(()) };
+        let Some(stream) = self.socket.take() else {
+            budget::charge().await;
+            return Ok(());
+        };
         let pending_error = stream.take_error()?;
         // If received bytes were not read, closing resets the connection, and bytes in flight may be lost. So the end
         // of the stream is sent first.
@@ -176,6 +187,8 @@ impl TcpStream for TokioTcpStream {
         if let Some(stream) = self.socket.take() {
             // Some systems refuse the option if the connection is already gone. Then there is nothing to reset.
             let _ = sockopt::set_socket_linger(&stream, Some(Duration::ZERO));
+        } else {
+            budget::charge().await;
         }
         Ok(())
     }
@@ -186,6 +199,10 @@ impl TcpStream for TokioTcpStream {
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.socket.with(net::TcpStream::peer_addr)
+    }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        budget::poll_spend(cx)
     }
 }
 

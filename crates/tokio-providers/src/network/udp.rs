@@ -10,6 +10,7 @@ use samestep_provider_traits::{BufResult, IoBuf, IoBufMut, UdpSocket};
 use tokio::net;
 
 use super::shared::{Direction, Shared};
+use crate::budget;
 
 /// A UDP socket of the operating system.
 #[derive(Debug)]
@@ -19,6 +20,7 @@ pub struct TokioUdpSocket {
 
 impl TokioUdpSocket {
     pub(super) async fn bind(address: SocketAddr) -> io::Result<Self> {
+        budget::charge().await;
         let socket = net::UdpSocket::bind(address).await?;
         Ok(Self { socket: Rc::new(Shared::new(socket)) })
     }

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::io;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
 
 use samestep_provider_traits::{
     Access, AlignedBuf, Alignment, BufResult, File, IoBuf, IoBufMut, Metadata, OpenOptions,
@@ -12,6 +13,7 @@ use samestep_provider_traits::{
 
 use super::backend::{Backend, SyncExtent};
 use super::in_flight::{Effect, InFlight, Operation};
+use crate::budget;
 
 /// An open file.
 ///
@@ -69,8 +71,8 @@ impl TokioFile {
             backend
                 .sync(extent)
                 .inspect_err(|error| earlier.failure = Some((error.kind(), error.to_string())))
-        })?;
-        sync.await
+        });
+        budget::charge_error(sync).await?.await
     }
 }
 
@@ -147,7 +149,7 @@ impl File for TokioFile {
                     backend.read_at(&mut block, offset).map(|count| (count, block))
                 })
             });
-            let outcome = match begun {
+            let outcome = match budget::charge_error(begun).await {
                 Ok(read) => read.await.map(|(count, block)| buf.fill_from(&block[..count])),
                 Err(error) => Err(error),
             };
@@ -165,7 +167,7 @@ impl File for TokioFile {
                 block.copy_from_slice(&bytes[..len]);
                 open.begin(Effect::Change, move |backend| backend.write_at(&block, offset))
             });
-            let outcome = match begun {
+            let outcome = match budget::charge_error(begun).await {
                 Ok(write) => write.await,
                 Err(error) => Err(error),
             };
@@ -186,17 +188,26 @@ impl File for TokioFile {
     /// existing holes stay.
     fn allocate(&self, length: u64) -> impl Future<Output = io::Result<()>> + use<> {
         let open = Rc::clone(&self.open);
-        async move { open.begin(Effect::Change, move |backend| backend.allocate(length))?.await }
+        async move {
+            let begun = open.begin(Effect::Change, move |backend| backend.allocate(length));
+            budget::charge_error(begun).await?.await
+        }
     }
 
     fn set_len(&self, length: u64) -> impl Future<Output = io::Result<()>> + use<> {
         let open = Rc::clone(&self.open);
-        async move { open.begin(Effect::Change, move |backend| backend.set_len(length))?.await }
+        async move {
+            let begun = open.begin(Effect::Change, move |backend| backend.set_len(length));
+            budget::charge_error(begun).await?.await
+        }
     }
 
     fn metadata(&self) -> impl Future<Output = io::Result<Metadata>> + use<> {
         let open = Rc::clone(&self.open);
-        async move { open.begin(Effect::Read, <dyn Backend>::metadata)?.await }
+        async move {
+            let begun = open.begin(Effect::Read, <dyn Backend>::metadata);
+            budget::charge_error(begun).await?.await
+        }
     }
 
     /// Closes the file as the trait describes. Later calls on other handles fail with
@@ -211,6 +222,12 @@ impl File for TokioFile {
                 Ok(())
             })
             .await?;
+        } else {
+            budget::charge().await;
+
+            fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+                budget::poll_spend(cx)
+            }
         }
         self.open.in_flight.take_unseen_error()
     }

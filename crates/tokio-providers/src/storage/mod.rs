@@ -10,6 +10,7 @@ use std::future::Future;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use rustix::fs::OFlags;
 use samestep_provider_traits::{DirEntry, Metadata, OpenOptions, Space, StorageProvider, relative_path};
@@ -17,6 +18,8 @@ use samestep_provider_traits::{DirEntry, Metadata, OpenOptions, Space, StoragePr
 use backend::Disk;
 pub use file::TokioFile;
 use root::Root;
+
+use crate::budget;
 
 /// The files below one directory. Operations run on tokio's blocking threads.
 ///
@@ -44,7 +47,7 @@ impl TokioStorageProvider {
     {
         let (root, path) = (Arc::clone(&self.root), relative_path(path));
         async move {
-            let path = path?;
+            let path = budget::charge_error(path).await?;
             on_pool(move || work(&root, &path)).await
         }
     }
@@ -114,6 +117,10 @@ impl StorageProvider for TokioStorageProvider {
 
     fn space(&self) -> impl Future<Output = io::Result<Space>> + use<> {
         self.at(Path::new(""), |root, _| root.space().map(|(total, free)| Space::new(total, free)))
+    }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        budget::poll_spend(cx)
     }
 }
 

@@ -72,3 +72,8 @@ fn storage_keeps_the_contract() {
     let found: Vec<_> = failures.iter().map(|failure| (failure.case, failure.message.as_str())).collect();
     assert_eq!(found, NEED_POWER_CUT.map(|case| (case, NO_POWER_CUT)));
 }
+
+#[test]
+fn loops_over_ready_calls_yield() {
+    contract::check(&Fresh, &contract::loops::cases());
+}

@@ -4,6 +4,8 @@
 //! shard. It belongs to the thread, because a channel does not know the shard that polls it.
 
 use std::cell::Cell;
+use std::future::{Future, poll_fn};
+use std::io;
 use std::task::{Context, Poll};
 
 /// Operations per poll.
@@ -45,6 +47,20 @@ pub(crate) fn poll_spend(cx: &Context<'_>) -> Poll<()> {
     }
     cx.waker().wake_by_ref();
     Poll::Pending
+}
+
+/// Like [`poll_spend`], but yields at most once: another future of the task can spend the whole budget in each poll.
+pub(crate) fn charge() -> impl Future<Output = ()> {
+    let mut is_charged = false;
+    poll_fn(move |cx| if std::mem::replace(&mut is_charged, true) { Poll::Ready(()) } else { poll_spend(cx) })
+}
+
+/// Returns `checked`. An error ends its call without any I/O, so it is [charged](charge).
+pub(crate) async fn charge_error<T>(checked: io::Result<T>) -> io::Result<T> {
+    if checked.is_err() {
+        charge().await;
+    }
+    checked
 }
 
 /// Charges the bytes that an operation has copied.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use samestep_provider_traits::TimeProvider;
 
+use crate::base::budget;
 use crate::shard::ShardCore;
 use crate::shard::time::UringTime;
 
@@ -22,6 +23,7 @@ pub(crate) async fn bind<T>(
     core: Rc<ShardCore>,
     bind: impl Fn(Rc<ShardCore>) -> io::Result<T>,
 ) -> io::Result<T> {
+    budget::charge().await;
     let time = UringTime(Rc::clone(&core));
     let deadline = time.now() + RETRY_TIMEOUT;
     loop {

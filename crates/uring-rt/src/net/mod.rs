@@ -43,6 +43,7 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::pin::pin;
 use std::rc::Rc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
@@ -55,6 +56,7 @@ pub use stream::UringStream;
 pub use udp::UringSocket;
 pub use unix::{UringUnixDatagram, UringUnixListener, UringUnixStream};
 
+use crate::base::budget;
 use crate::shard::ShardCore;
 use crate::shard::time::UringTime;
 
@@ -109,7 +111,7 @@ impl NetworkProvider for UringNetwork {
 
     fn connect(&self, address: SocketAddr) -> impl Future<Output = io::Result<UringStream>> + use<> {
         let core = Rc::clone(&self.0);
-        async move { UringStream::connect(core, address).await }
+        async move { budget::charge_error(UringStream::connect(core, address).await).await }
     }
 
     /// Opens a UDP socket as the trait describes. If the address is in use, this retries like [`bind`](Self::bind).
@@ -122,6 +124,7 @@ impl NetworkProvider for UringNetwork {
         let core = Rc::clone(&self.0);
         let host = host.to_owned();
         async move {
+            budget::charge().await;
             if let Some(address) = parse_ip(&host) {
                 return Ok(vec![SocketAddr::new(address, port)]);
             }
@@ -142,6 +145,10 @@ impl NetworkProvider for UringNetwork {
             });
             found.await?
         }
+    }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        budget::poll_spend(cx)
     }
 }
 
@@ -171,7 +178,10 @@ impl UringNetwork {
     /// [`InvalidInput`](ErrorKind::InvalidInput) if the path is empty or longer than 107 bytes.
     pub fn bind_unix(&self, path: &Path) -> impl Future<Output = io::Result<UringUnixListener>> + use<> {
         let bound = UringUnixListener::bind(&self.0, path);
-        async move { bound }
+        async move {
+            budget::charge().await;
+            bound
+        }
     }
 
     /// Connects to the Unix socket that listens at `path`. While its backlog is full, this retries at intervals of up
@@ -183,7 +193,7 @@ impl UringNetwork {
     /// [`ConnectionRefused`](ErrorKind::ConnectionRefused) if no process listens there.
     pub fn connect_unix(&self, path: &Path) -> impl Future<Output = io::Result<UringUnixStream>> + use<> {
         let (core, path) = (Rc::clone(&self.0), path.to_owned());
-        async move { UringUnixStream::connect(core, path).await }
+        async move { budget::charge_error(UringUnixStream::connect(core, path).await).await }
     }
 
     /// Creates a Unix datagram socket at `path`. The rules for the path are those of [`Self::bind_unix`].

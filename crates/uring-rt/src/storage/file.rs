@@ -12,6 +12,7 @@ use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use samestep_local_sync::WaitList;
 use samestep_provider_traits::{
@@ -20,6 +21,7 @@ use samestep_provider_traits::{
 
 use self::append_zeros::append_zeros;
 use super::{metadata_of, no_direct_io};
+use crate::base::budget::{self, charge_error};
 use crate::base::features::Polling;
 use crate::base::wait_reason::WaitsOn;
 use crate::shard::devices::{Device, Devices};
@@ -191,8 +193,10 @@ impl UringFile {
         assert!(range.start <= range.end, "range {range:?} ends before it starts");
         let state = Rc::clone(&self.state);
         async move {
-            let fd = state.writable_fd()?;
+            let fd = charge_error(state.writable_fd()).await?;
             if range.is_empty() {
+                budget::charge().await;
+
                 return Ok(());
             }
             state.writes.wait_for_earlier().await;
@@ -254,7 +258,7 @@ impl UringFile {
         job: impl FnOnce(&OwnedFd) -> io::Result<u64> + Send + 'static,
     ) -> io::Result<u64> {
         let state = Rc::clone(&self.state);
-        let fd = state.writable_fd()?;
+        let fd = charge_error(state.writable_fd()).await?;
         let set = state.writes.begin();
         state.op_started();
         let watch = Rc::new(());
@@ -285,6 +289,7 @@ impl UringFile {
     /// Syncs the file, or shares a sync that is submitted after the earlier writes have completed.
     async fn sync(self, extent: Extent) -> io::Result<()> {
         let state = &self.state;
+        state.charge_if_unusable().await;
         state.writes.wait_for_earlier().await;
         state.writes.take_error()?;
         let is_deferred = state.syncs.batch.get() == Some(state.core.driver.borrow().deferred_batch());
@@ -367,6 +372,13 @@ impl State {
     fn forget(&self, fd: Option<&Arc<OwnedFd>>) {
         if let Some(fd) = fd.filter(|_| self.device.get().is_some()) {
             self.core.driver.borrow_mut().unregister_file(fd);
+        }
+    }
+
+    /// Spends budget if each sync fails immediately.
+    async fn charge_if_unusable(&self) {
+        if self.fd.borrow().is_none() || self.syncs.failure.borrow().is_some() {
+            budget::charge().await;
         }
     }
 
@@ -515,15 +527,16 @@ impl File for UringFile {
                 return (Ok(count), buf);
             }
             let checked = state.check_offset(&buf, len, offset).and_then(|()| state.check_capacity());
-            let op = match checked.and_then(|()| state.open_fd()) {
-                Ok(_) if len == 0 => return (Ok(0), buf),
-                Ok(fd) => {
-                    let prepared = Submission::read(&*fd, buf, offset);
-                    state.start_transfer(prepared, TAG_OTHER, class)
-                }
-                Err(error) => return (Err(error), buf),
+            let outcome = 'unsent: {
+                let op = match checked.and_then(|()| state.open_fd()) {
+                    Ok(_) if len == 0 => break 'unsent Ok(0),
+                    Ok(fd) => state.start_transfer(Submission::read(&*fd, buf, offset), TAG_OTHER, class),
+                    Err(error) => break 'unsent Err(error),
+                };
+                return op.await.into_filled();
             };
-            op.await.into_filled()
+            budget::charge().await;
+            (outcome, buf)
         }
     }
 
@@ -534,9 +547,11 @@ impl File for UringFile {
             let checked = state.check_offset(&buf, len, offset).and_then(|()| state.check_capacity());
             let fd = match checked.and_then(|()| state.writable_fd()) {
                 Ok(fd) => fd,
-                Err(error) => return (Err(error), buf),
+                Err(error) => return (charge_error(Err(error)).await, buf),
             };
             if len == 0 {
+                drop(fd);
+                budget::charge().await;
                 return (Ok(0), buf);
             }
             let prepared = Submission::write(&fd, buf, offset);
@@ -564,8 +579,10 @@ impl File for UringFile {
         let file = self.clone();
         async move {
             let state = &file.state;
-            let fd = state.writable_fd()?;
+            let fd = charge_error(state.writable_fd()).await?;
             if length == 0 {
+                budget::charge().await;
+
                 return Ok(());
             }
             let prepared = Submission::fallocate(&fd, length);
@@ -586,7 +603,7 @@ impl File for UringFile {
         let file = self.clone();
         async move {
             let state = &file.state;
-            let fd = state.writable_fd()?;
+            let fd = charge_error(state.writable_fd()).await?;
             // From now on no write relies on the length beyond the truncation.
             state.length_known.set(state.length_known.get().min(length));
             state.writes.wait_for_earlier().await;
@@ -609,7 +626,7 @@ impl File for UringFile {
 
     fn metadata(&self) -> impl Future<Output = io::Result<Metadata>> + use<> {
         let state = Rc::clone(&self.state);
-        async move { Ok(metadata_of(&*state.stat().await?)) }
+        async move { Ok(metadata_of(&*charge_error(state.stat().await).await?)) }
     }
 
     /// Closes the file as the trait describes. From then on calls of other handles fail with
@@ -619,6 +636,8 @@ impl File for UringFile {
         if let Some(fd) = state.fd.take() {
             // If this future is dropped while it waits, the file is closed when `state` is dropped.
             state.closing.replace(Some(fd));
+        } else {
+            budget::charge().await;
         }
         WaitsOn::EarlierWrites.during(state.waiters.until_true(|| state.in_flight.get() == 0)).await;
         let fd = state.closing.take();
@@ -652,8 +671,9 @@ impl File for UringFile {
             let len = buf.bytes_init();
             let fd = match state.check_offset(&buf, len, offset).and_then(|()| state.writable_fd()) {
                 Ok(fd) => fd,
-                Err(error) => return (Err(error), buf),
+                Err(error) => return (charge_error(Err(error)).await, buf),
             };
+            state.charge_if_unusable().await;
             let failure = state.writes.take_error().err().or_else(|| state.syncs.failure());
             if let Some(error) = failure {
                 return (Err(error), buf);
@@ -682,6 +702,10 @@ impl File for UringFile {
                 Err(error) => (Err(quota_as_storage_full(error)), buf),
             }
         }
+    }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        budget::poll_spend(cx)
     }
 }
 

@@ -21,6 +21,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use rustix::fs::{AtFlags, Dir, FlockOperation, Mode, OFlags};
 use samestep_provider_traits::{
@@ -33,6 +34,7 @@ pub use range_read::ReadView;
 pub use read_many::{Merging, ReadMany};
 pub use stream::{StreamReader, StreamWriter, Streaming};
 
+use crate::base::budget::{self, charge_error};
 use crate::operations::OpFuture;
 use crate::shard::ShardCore;
 use crate::sys::{
@@ -106,7 +108,16 @@ impl UringStorage {
     /// [`AlreadyExists`](ErrorKind::AlreadyExists) if there is something at `to`, and the errors of `linkat`.
     pub fn hard_link(&self, from: &Path, to: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         let (storage, from, to) = (self.clone(), c_path(from), c_path(to));
-        async move { storage.operate(Submission::link_at(&*storage.root, from?, to?)).await.map(|_| ()) }
+        async move {
+            storage
+                .operate(Submission::link_at(
+                    &*storage.root,
+                    charge_error(from).await?,
+                    charge_error(to).await?,
+                ))
+                .await
+                .map(|_| ())
+        }
     }
 
     /// Creates a temporary file without a name, for reading and writing. Its bytes are stored in the file system of
@@ -127,7 +138,7 @@ impl UringStorage {
         async move {
             // With `EXCL` the file cannot be given a name later.
             let flags = open_flags(options) | OFlags::TMPFILE | OFlags::EXCL;
-            storage.open_file(dir?, flags, options).await
+            storage.open_file(charge_error(dir).await?, flags, options).await
         }
     }
 
@@ -166,7 +177,12 @@ impl UringStorage {
     /// [`DirectoryNotEmpty`](ErrorKind::DirectoryNotEmpty), and the errors of `unlinkat`.
     pub fn remove_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         let (storage, path) = (self.clone(), c_path(path));
-        async move { storage.operate(Submission::remove_dir_at(&*storage.root, path?)).await.map(|_| ()) }
+        async move {
+            storage
+                .operate(Submission::remove_dir_at(&*storage.root, charge_error(path).await?))
+                .await
+                .map(|_| ())
+        }
     }
 
     pub(crate) fn core(&self) -> &ShardCore {
@@ -249,18 +265,20 @@ impl StorageProvider for UringStorage {
         async move {
             if options.is_direct() && options.is_append() {
                 let message = "appending and direct I/O cannot be combined: choose one in the `OpenOptions`";
+                budget::charge().await;
                 return Err(io::Error::new(ErrorKind::Unsupported, message));
             }
             if options.is_direct() && options.creation() != Creation::Never {
-                return storage.create_direct(path?, options).await;
+                return storage.create_direct(charge_error(path).await?, options).await;
             }
-            storage.open_file(path?, open_flags(options), options).await
+            storage.open_file(charge_error(path).await?, open_flags(options), options).await
         }
     }
 
     fn create_dir_all(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         let (storage, path) = (self.clone(), relative_path(path));
         async move {
+            budget::charge().await;
             let path = path?;
             let dirs: Vec<&Path> = path.ancestors().filter(|dir| !dir.as_os_str().is_empty()).collect();
             for dir in dirs.into_iter().rev() {
@@ -282,12 +300,26 @@ impl StorageProvider for UringStorage {
 
     fn rename(&self, from: &Path, to: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         let (storage, from, to) = (self.clone(), c_path(from), c_path(to));
-        async move { storage.operate(Submission::rename_at(&*storage.root, from?, to?)).await.map(|_| ()) }
+        async move {
+            storage
+                .operate(Submission::rename_at(
+                    &*storage.root,
+                    charge_error(from).await?,
+                    charge_error(to).await?,
+                ))
+                .await
+                .map(|_| ())
+        }
     }
 
     fn remove(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         let (storage, path) = (self.clone(), c_path(path));
-        async move { storage.operate(Submission::unlink_at(&*storage.root, path?)).await.map(|_| ()) }
+        async move {
+            storage
+                .operate(Submission::unlink_at(&*storage.root, charge_error(path).await?))
+                .await
+                .map(|_| ())
+        }
     }
 
     fn remove_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
@@ -298,21 +330,21 @@ impl StorageProvider for UringStorage {
     fn list(&self, path: &Path) -> impl Future<Output = io::Result<Vec<DirEntry>>> + use<> {
         let (storage, path) = (self.clone(), c_path(path));
         async move {
-            let path = path?;
+            let path = charge_error(path).await?;
             storage.on_thread(move |root| list(root, &path)).await
         }
     }
 
     fn metadata(&self, path: &Path) -> impl Future<Output = io::Result<Metadata>> + use<> {
         let (storage, path) = (self.clone(), c_path(path));
-        async move { storage.stat(path?).await.map(|stat| metadata_of(&stat)) }
+        async move { storage.stat(charge_error(path).await?).await.map(|stat| metadata_of(&stat)) }
     }
 
     fn sync_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         let (storage, path) = (self.clone(), c_path(path));
         async move {
             let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-            let dir = Rc::new(Root(Arc::new(storage.open_at(path?, flags, 0).await?)));
+            let dir = Rc::new(Root(Arc::new(storage.open_at(charge_error(path).await?, flags, 0).await?)));
             let prepared = Submission::fsync(&*dir);
             let op =
                 OpFuture::start(&storage.core, RingId::Main, prepared, Some(dir), TAG_IGNORED, OnDrop::Leave);
@@ -327,7 +359,7 @@ impl StorageProvider for UringStorage {
     fn lock(&self, path: &Path) -> impl Future<Output = io::Result<UringLock>> + use<> {
         let (storage, path) = (self.clone(), c_path(path));
         async move {
-            let path = path?;
+            let path = charge_error(path).await?;
             let lock = storage.on_thread(move |root| {
                 let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC;
                 let fd = rustix::fs::openat(root, &path, flags, Mode::from_raw_mode(NEW_FILE_MODE))?;
@@ -345,6 +377,10 @@ impl StorageProvider for UringStorage {
             let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
             Ok(Space::new(bytes(space.f_blocks), bytes(space.f_bavail)))
         }
+    }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        budget::poll_spend(cx)
     }
 }
 

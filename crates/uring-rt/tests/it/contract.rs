@@ -39,3 +39,10 @@ fn storage_keeps_the_contract() {
         contract::check(machine, &contract::storage::folder_removal_cases());
     }
 }
+
+#[test]
+fn loops_over_ready_calls_yield() {
+    for machine in &machines() {
+        contract::check(machine, &contract::loops::cases());
+    }
+}

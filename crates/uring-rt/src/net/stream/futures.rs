@@ -6,12 +6,13 @@
 use std::future::Future;
 use std::io::{self, ErrorKind};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use samestep_provider_traits::{BufResult, IoBuf, IoBufMut};
 
 use super::UringStream;
 use super::waiters::Slot;
+use crate::base::budget;
 
 /// A read. It releases its handle when it completes.
 pub(super) struct Read<B>(Option<(Reader, B)>);
@@ -46,6 +47,7 @@ impl<B: IoBufMut> Future for Read<B> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let (reader, buf) = self.0.as_mut().expect("a read was polled after its end");
         let state = reader.stream.state();
+        ready!(if buf.bytes_total() == 0 { budget::poll_spend(cx) } else { state.poll_read_budget(cx) });
         let Some(count) = state.try_read(buf) else {
             state.receiving.waiters.register(&mut reader.slot, cx.waker());
             return Poll::Pending;
@@ -70,7 +72,7 @@ impl<B: IoBuf> Future for WriteAll<B> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let mut rest = match std::mem::replace(&mut *self, Self::Ended) {
             Self::New(stream, buf) => match stream.state().try_send(buf.as_bytes()).unwrap_or(Ok(0)) {
-                Ok(sent) if sent == buf.bytes_init() => return Poll::Ready((Ok(()), buf)),
+                Ok(sent @ 1..) if sent == buf.bytes_init() => return Poll::Ready((Ok(()), buf)),
                 Ok(sent) => Box::pin(send_rest(stream, buf, sent)),
                 Err(error) => return Poll::Ready((Err(error), buf)),
             },
@@ -88,6 +90,9 @@ impl<B: IoBuf> Future for WriteAll<B> {
 /// Sends the bytes of `buf` after the first `sent`, through the ring.
 async fn send_rest<B: IoBuf>(stream: UringStream, mut buf: B, mut sent: usize) -> BufResult<(), B> {
     let total = buf.bytes_init();
+    if total == 0 {
+        budget::charge().await;
+    }
     while sent < total {
         let (count, rest) = stream.state().send_by_ring(buf.slice(sent..total)).await;
         buf = rest.into_inner();

@@ -24,6 +24,7 @@ use self::futures::{Read, WriteAll};
 use self::receive::Receiving;
 use self::send::Sending;
 use super::{cancelled, closed, local_addr, peer_addr, reset_now, shut_down, socket};
+use crate::base::budget;
 use crate::base::slots::Key;
 use crate::operations::OpFuture;
 use crate::shard::ShardCore;
@@ -106,6 +107,11 @@ impl State {
             receiving: Receiving::new(),
             sending: OnceCell::new(),
         }
+    }
+
+    #[inline]
+    fn is_closed(&self) -> bool {
+        self.fd.borrow().is_none()
     }
 
     /// Whether the last handle was dropped.
@@ -199,6 +205,9 @@ impl TcpStream for UringStream {
 
     fn poll_recv<B: IoBufMut>(&self, cx: &mut Context<'_>, buf: &mut B) -> Option<Poll<io::Result<usize>>> {
         let state = self.state();
+        if buf.bytes_total() > 0 && state.poll_read_budget(cx).is_pending() {
+            return Some(Poll::Pending);
+        }
         let count = state.try_read(buf);
         if count.is_none() {
             state.receiving.waiters.register_polled(cx.waker());
@@ -220,6 +229,9 @@ impl TcpStream for UringStream {
         let stream = self.clone();
         async move {
             let state = stream.state();
+            if state.is_shut.get() || state.check_no_gap().is_err() {
+                budget::charge().await;
+            }
             state.until_sends(|| !state.has_bytes_in_flight()).await;
             state.check_no_gap()?;
             state.is_shut.set(true);
@@ -229,6 +241,9 @@ impl TcpStream for UringStream {
 
     async fn close(self) -> io::Result<()> {
         let state = self.state();
+        if state.is_closed() {
+            budget::charge().await;
+        }
         if let Err(error) = state.settle_queued_send().await {
             return self.reset().await.and(Err(error));
         }
@@ -241,6 +256,9 @@ impl TcpStream for UringStream {
 
     async fn reset(self) -> io::Result<()> {
         let state = self.state();
+        if state.is_closed() {
+            budget::charge().await;
+        }
         // A direct send would have passed the reply to the socket by now.
         state.cancel_queued_send();
         state.core.reap_cancelled(|| !state.is_queued_send_in_flight());
@@ -259,7 +277,13 @@ impl TcpStream for UringStream {
 
     fn detach(&self) -> impl Future<Output = Option<(std::net::TcpStream, Vec<u8>)>> + use<> {
         let stream = self.clone();
-        async move { stream.state().detach().await }
+        async move {
+            let detached = stream.state().detach().await;
+            if detached.is_none() {
+                budget::charge().await;
+            }
+            detached
+        }
     }
 
     /// Sends the first probe after half of `timeout`, and gives up after three. The kernel counts whole seconds, so the
@@ -290,6 +314,10 @@ impl TcpStream for UringStream {
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {
         peer_addr(&*self.fd()?)
+    }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        budget::poll_spend(cx)
     }
 }
 

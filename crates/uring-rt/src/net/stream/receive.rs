@@ -9,11 +9,13 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 use std::rc::Rc;
+use std::task::{Context, Poll};
 
 use samestep_provider_traits::IoBufMut;
 
 use super::waiters::Waiters;
 use super::{State, TAG_READABLE, TAG_RECEIVE};
+use crate::base::budget;
 use crate::base::slots::Key;
 use crate::net::{closed, is_transient, reset_on_close, shut_down};
 use crate::sys::{Completion, ProvidedBuffer, Sink, Submission};
@@ -114,6 +116,17 @@ impl End {
 }
 
 impl State {
+    /// Spends budget if the stream has ended, because each read then returns immediately.
+    #[inline]
+    pub(super) fn poll_read_budget(&self, cx: &Context<'_>) -> Poll<()> {
+        let is_open = self.receiving.end.get() == End::Open && !self.is_closed();
+        if is_open || !self.receiving.inbox.borrow().is_empty() {
+            Poll::Ready(())
+        } else {
+            budget::poll_spend(cx)
+        }
+    }
+
     /// Moves received bytes into `buf`, and returns their number. Returns `None` if the reader has to wait.
     #[inline]
     pub(super) fn try_read(self: &Rc<Self>, buf: &mut impl IoBufMut) -> Option<io::Result<usize>> {

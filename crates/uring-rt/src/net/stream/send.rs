@@ -80,6 +80,9 @@ impl State {
     }
 
     pub(super) async fn send_by_ring<B: IoBuf>(self: &Rc<Self>, mut buf: B) -> BufResult<usize, B> {
+        if buf.bytes_init() == 0 || self.is_closed() || self.check_no_gap().is_err() {
+            budget::charge().await;
+        }
         if self.is_zero_copy(buf.bytes_init()) {
             match self.send(buf, Submission::send_zero_copy).await {
                 // If this user may not lock more memory, the bytes are copied instead.
@@ -141,7 +144,9 @@ impl State {
         cx: &Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        ready!(self.poll_queued_send(cx))?;
+        if let Err(error) = ready!(self.poll_queued_send(cx)) {
+            return budget::poll_spend(cx).map(|()| Err(error));
+        }
         let Some(first) = slices.iter().position(|slice| !slice.is_empty()) else {
             return Poll::Ready(Ok(0));
         };

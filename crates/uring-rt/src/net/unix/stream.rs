@@ -134,6 +134,10 @@ impl TcpStream for UringUnixStream {
     fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.0.peer_addr()
     }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.0.poll_budget(cx)
+    }
 }
 
 impl fmt::Debug for UringUnixListener {
