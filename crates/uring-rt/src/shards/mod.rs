@@ -33,7 +33,9 @@ use crate::shard::ShardCore;
 use crate::shard::task_list::TaskList;
 use crate::shards::service_group::{Acquire, Permit, ServiceGroup};
 use crate::shards::sharded::ShardPtr;
-use crate::shards::start_and_end::{FailureGuard, LeaveGuard, StartBarrier, Watchers, report_end};
+use crate::shards::start_and_end::{
+    FailureGuard, LeaveGuard, StartBarrier, StartGuard, Watchers, report_end,
+};
 
 /// Runs `program` on `count` shards. Each shard is a [`Runtime`] on its own thread. Returns the outputs in the order of
 /// the shards. A `count` of 0 counts as 1. Either all shards start or none does.
@@ -49,7 +51,7 @@ use crate::shards::start_and_end::{FailureGuard, LeaveGuard, StartBarrier, Watch
 ///
 /// If a program panics, this function panics with the same payload after all shards have ended. The other programs
 /// continue until they end by themselves. To end them earlier, await [`Shard::failed_shard`] or [`Shard::ended_shard`]
-/// in them.
+/// in them. If the start of a shard panics, no program runs, and this function panics with that payload.
 ///
 /// # Example
 ///
@@ -80,6 +82,18 @@ where
     Fut: Future<Output = T>,
     T: Send + 'static,
 {
+    run_built_by(build, count, builder, program)
+}
+
+/// Creates the runtime of a shard. Tests replace it.
+type Build = fn(Option<u32>, &RuntimeBuilder, Option<&StartBarrier>) -> Result<Runtime, StartError>;
+
+fn run_built_by<Fut: Future<Output: Send + 'static>>(
+    build: Build,
+    count: usize,
+    builder: &RuntimeBuilder,
+    program: impl Fn(Shard) -> Fut + Send + Clone + 'static,
+) -> Result<Vec<Fut::Output>, ShardsError> {
     let cpus = builder.cpus(count.max(1))?;
     let peers: Arc<[Peer]> = (0..count.max(1)).map(|_| Peer::new(INBOX_CALLS_MAX)).collect();
     let gate = Arc::new(StartBarrier::new(peers.len()));
@@ -93,7 +107,10 @@ where
             let thread = thread::Builder::new().name(format!("shard {number}"));
             #[expect(clippy::disallowed_methods, reason = "a shard is a thread")]
             let spawned = thread.spawn(move || {
-                let build = || build(cpu, &builder, rings.as_deref());
+                let build = || {
+                    let _start = StartGuard([rings.as_deref(), Some(&gate)]);
+                    build(cpu, &builder, rings.as_deref())
+                };
                 run_shard(number, &peers, &gate, build, &program)
             });
             spawned
@@ -108,7 +125,7 @@ where
         gate.arrive(false);
     }
     let mut panic = None;
-    let ended: Vec<Result<T, ShardsError>> = threads
+    let ended: Vec<Result<_, ShardsError>> = threads
         .into_iter()
         .filter_map(|thread| match thread.map(thread::JoinHandle::join) {
             Ok(Ok(ended)) => Some(ended),
@@ -744,41 +761,4 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 const INBOX_CALLS_MAX: usize = 1024;
 
 #[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-    use std::sync::atomic::{AtomicBool, Ordering};
-    use std::task::{Context, Wake, Waker};
-
-    use super::{Peer, Request, Sent};
-
-    #[derive(Default)]
-    struct Woken(AtomicBool);
-
-    impl Wake for Woken {
-        fn wake(self: Arc<Self>) {
-            self.0.store(true, Ordering::Relaxed);
-        }
-    }
-
-    /// A new caller can take the free slot before the caller that was woken for it runs. That one stays the first to
-    /// wait.
-    #[test]
-    fn caller_keeps_its_position_if_the_inbox_is_full_again() {
-        let peer = Peer::new(1);
-        let [first, second] = [(); 2].map(|()| Arc::new(Woken::default()));
-        let mut tickets = [None, None];
-        let is_sent = |woken: &Arc<Woken>, ticket: &mut Option<u64>| {
-            let call = Request { call: Box::new(|_, _| {}), permit: None };
-            matches!(peer.send(call, ticket, &Waker::from(Arc::clone(woken))), Sent::Yes)
-        };
-        let serve = || assert!(peer.poll_call(&mut Context::from_waker(Waker::noop())).is_ready());
-        let new = Arc::new(Woken::default());
-        assert!(is_sent(&new, &mut None));
-        assert!(!is_sent(&first, &mut tickets[0]) && !is_sent(&second, &mut tickets[1]));
-        serve();
-        assert!(first.0.swap(false, Ordering::Relaxed), "it is the first caller's turn");
-        assert!(is_sent(&new, &mut None) && !is_sent(&first, &mut tickets[0]));
-        serve();
-        assert!(first.0.load(Ordering::Relaxed) && !second.0.load(Ordering::Relaxed));
-    }
-}
+mod tests;

@@ -176,3 +176,40 @@ impl Drop for LeaveGuard<'_> {
         self.gate.leave(self.number, self.peers);
     }
 }
+
+/// Releases the other shards from these barriers if the creation of a runtime panics.
+pub(super) struct StartGuard<'a>(pub(super) [Option<&'a StartBarrier>; 2]);
+
+impl Drop for StartGuard<'_> {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            for barrier in self.0.iter().flatten() {
+                barrier.arrive(false);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::panic::{AssertUnwindSafe, catch_unwind};
+
+    use super::StartBarrier;
+    use crate::shards::{build, run_built_by};
+    use crate::{DriverChoice, Runtime, RuntimeBuilder};
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "the name of a thread has the number of its shard")]
+    fn a_panic_in_the_start_of_one_shard_fails_the_start() {
+        let build = |cpu, builder: &RuntimeBuilder, rings: Option<&StartBarrier>| {
+            assert!(std::thread::current().name() != Some("shard 1"), "on purpose");
+            build(cpu, builder, rings)
+        };
+        for driver in [DriverChoice::Threads, DriverChoice::RingOrThreads] {
+            let builder = Runtime::builder().driver(driver);
+            let run = || run_built_by(build, 3, &builder, |_| std::future::pending::<()>());
+            let payload = catch_unwind(AssertUnwindSafe(run)).unwrap_err();
+            assert_eq!(payload.downcast_ref(), Some(&"on purpose"));
+        }
+    }
+}
