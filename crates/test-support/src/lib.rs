@@ -4,7 +4,7 @@
 //! - [`is_long`], [`size`] and [`sizes`] choose between a sample and all cases.
 //! - [`wait_until`] and [`HANG_TIMEOUT`] replace sleeps and deadlines.
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 #[cfg(feature = "browser")]
 pub mod browser;
@@ -12,6 +12,9 @@ pub mod c;
 pub mod child;
 #[cfg(all(feature = "docker", target_os = "linux", target_arch = "x86_64"))]
 pub mod docker;
+#[cfg(unix)]
+#[expect(unsafe_code, reason = "std cannot fork")]
+pub mod fork;
 pub mod histories;
 #[cfg(all(feature = "kernel", target_os = "linux"))]
 pub mod kernel;

@@ -71,6 +71,8 @@ const MODULES: &[(&str, &[&str])] = &[
     ("crates/guest/tests", &["allocator"]),
     // Wakers from integers, intercepted calls of the C library, and a list that the linker creates.
     ("crates/sim/src", &["task_waker", "intercept", "site"]),
+    // Forks a test.
+    ("crates/test-support/src", &["fork"]),
     // Maps sealed segments.
     ("crates/wal/src", &["mmap"]),
     // Opens an LMDB environment that another program may have open.

@@ -200,9 +200,11 @@ pub fn read(path: &Path, ids: ProcessIds) -> Result<ReadGuard, LockError> {
 
 /// Keeps readers and writers from using the log until the guard is dropped. Created by [`write()`].
 ///
-/// Dropping the guard removes the lock file.
+/// Dropping the guard removes the lock file, unless a forked child drops its copy.
 #[derive(Debug)]
 pub struct WriteGuard {
+    /// The process that took the lock.
+    pid: u32,
     path: PathBuf,
     stale: Option<Stale>,
     /// The lock. `None` only while the guard is dropped.
@@ -227,7 +229,7 @@ impl Drop for WriteGuard {
         // Remove it while the lock is held. A process that has already opened the file checks, after locking it, that
         // it still exists.
         let inode = self.held.as_deref().map(LockedFile::inode);
-        if inode.is_some() && Inode::of_path(&self.path).ok().flatten() == inode {
+        if self.pid == own_pid() && inode.is_some() && Inode::of_path(&self.path).ok().flatten() == inode {
             // If the file cannot be removed, it names a process that has ended, so it is ignored.
             let _removed = std::fs::remove_file(&self.path);
         }
@@ -267,7 +269,7 @@ pub fn write(path: &Path, ids: ProcessIds) -> Result<WriteGuard, LockError> {
         }
         written.map_err(failed)?;
         let held = held::register(LockedFile::new(file, true).map_err(failed)?);
-        return Ok(WriteGuard { path: path.to_owned(), stale, held: Some(held) });
+        return Ok(WriteGuard { pid: own_pid(), path: path.to_owned(), stale, held: Some(held) });
     }
     Err(LockError::Moving { path: path.to_owned() })
 }

@@ -7,7 +7,9 @@ use std::sync::Barrier;
 use std::thread;
 
 use samestep_lmdb_log::lock::{self, Evidence, Holder, LockError, LockState, ProcessIds, Stale, WriteGuard};
+use samestep_lmdb_log::{EpochWriter, Layout, WriteOptions};
 use samestep_test_support::c::{self, Holding};
+use samestep_test_support::fork;
 
 const HONOUR: ProcessIds = ProcessIds::Honour;
 
@@ -160,4 +162,17 @@ fn reused_pid_is_stale() {
     let stale = Stale::Reused { pid: stranger.pid() };
     assert_eq!(lock::probe(&path).unwrap(), LockState::Stale(stale.clone()));
     assert_eq!(lock::write(&path, HONOUR).unwrap().stale(), Some(&stale));
+}
+
+#[test]
+fn a_forked_child_leaves_the_log_locked() {
+    fork::isolated(|| {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("lock");
+        let guard = fork::drop_in_child(lock::write(&path, HONOUR).unwrap());
+        assert_eq!(holder(lock::write(&path, HONOUR).unwrap_err()).evidence, Evidence::RecordLock);
+        let options = WriteOptions::default().map_bytes(1 << 20);
+        let writer = EpochWriter::create(dir.path(), 0, Layout::default(), options, &guard).unwrap();
+        fork::drop_in_child(writer).append(["after the fork"]).unwrap();
+    });
 }

@@ -18,6 +18,8 @@ pub(super) struct DirectoryLock {
     path: PathBuf,
     ids: ProcessIds,
     file: OnceLock<WriteGuard>,
+    /// The process that took the lock. A forked child shares the lock, and must not release it.
+    pid: u32,
 }
 
 impl DirectoryLock {
@@ -29,7 +31,7 @@ impl DirectoryLock {
             TryLockError::WouldBlock => in_use(log_dir),
             TryLockError::Error(source) => failed(source),
         })?;
-        let lock = Self { directory, path, ids, file: OnceLock::new() };
+        let lock = Self { directory, path, ids, file: OnceLock::new(), pid: own_pid() };
         // Another writer may have created the file, and checked the directory, before the directory was locked.
         lock.lock_file_if_room()?;
         Ok(lock)
@@ -60,8 +62,10 @@ impl DirectoryLock {
 
 impl Drop for DirectoryLock {
     fn drop(&mut self) {
-        // A child process has a copy of the descriptor until its `exec`, so closing it may not unlock.
-        let _unlocked = self.directory.unlock();
+        if self.pid == own_pid() {
+            // A child process has a copy of the descriptor until its `exec`, so closing it may not unlock.
+            let _unlocked = self.directory.unlock();
+        }
     }
 }
 
@@ -80,9 +84,31 @@ pub(super) fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
+#[expect(clippy::disallowed_methods, reason = "the id only distinguishes a forked child from its parent")]
+fn own_pid() -> u32 {
+    std::process::id()
+}
+
 fn in_use(log_dir: &Path) -> LockError {
     LockError::InUse {
         path: log_dir.to_owned(),
         holder: Holder { pid: None, evidence: Evidence::DirectoryLock },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use samestep_test_support::fork;
+
+    use super::{DirectoryLock, ProcessIds, check_unlocked};
+
+    #[test]
+    fn a_forked_child_leaves_the_directory_locked() {
+        fork::isolated(|| {
+            let dir = tempfile::tempdir().unwrap();
+            let lock = DirectoryLock::take(dir.path(), dir.path().join("lock"), ProcessIds::Honour).unwrap();
+            let _lock = fork::drop_in_child(lock);
+            check_unlocked(dir.path()).unwrap_err();
+        });
     }
 }

@@ -108,7 +108,7 @@ impl StorageProvider for TokioStorageProvider {
         self.at(path, |root, path| {
             let file = root.open(path, OFlags::RDWR | OFlags::CREATE)?;
             match file.try_lock() {
-                Ok(()) => Ok(TokioLock { file }),
+                Ok(()) => Ok(TokioLock { file, pid: own_pid() }),
                 Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
                 Err(TryLockError::Error(error)) => Err(error),
             }
@@ -128,14 +128,23 @@ impl StorageProvider for TokioStorageProvider {
 #[derive(Debug)]
 pub struct TokioLock {
     file: File,
+    /// The process that took the lock. A forked child shares the lock, and must not release it.
+    pid: u32,
 }
 
 impl Drop for TokioLock {
     /// Unlocks explicitly, because closing the descriptor is not enough: a child process that is being started holds
     /// copies of it until its `exec`.
     fn drop(&mut self) {
-        let _unlocked = self.file.unlock();
+        if self.pid == own_pid() {
+            let _unlocked = self.file.unlock();
+        }
     }
+}
+
+#[expect(clippy::disallowed_methods, reason = "the id only distinguishes a forked child from its parent")]
+fn own_pid() -> u32 {
+    std::process::id()
 }
 
 /// Runs `work` on a blocking thread.

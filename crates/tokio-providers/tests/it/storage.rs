@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use samestep_provider_traits::{AlignedBuf, File, IoBufMut, OpenOptions, Providers, StorageProvider};
-use samestep_test_support::{Capability, skip};
+use samestep_test_support::{Capability, fork, skip};
 use samestep_tokio_providers::{TokioProviders, TokioRuntime};
 
 use crate::world::run;
@@ -190,5 +190,16 @@ fn a_dropped_file_is_closed() {
             drop(file);
             assert!(!is_open());
         }
+    });
+}
+
+#[test]
+fn a_forked_child_does_not_release_a_lock() {
+    fork::isolated(|| {
+        run(|world| async move {
+            let lock = || world.storage().lock("LOCK".as_ref());
+            let _held = fork::drop_in_child(lock().await.unwrap());
+            assert_eq!(lock().await.unwrap_err().kind(), ErrorKind::WouldBlock);
+        });
     });
 }

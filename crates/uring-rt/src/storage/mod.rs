@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use rustix::fs::{AtFlags, Dir, FlockOperation, Mode, OFlags};
+use rustix::process::{Pid, getpid};
 use samestep_provider_traits::{
     Access, Creation, DirEntry, FileKind, Metadata, OpenOptions, Space, StorageProvider, relative_path,
 };
@@ -88,6 +89,8 @@ struct Root(Arc<OwnedFd>);
 #[derive(Debug)]
 pub struct UringLock {
     fd: OwnedFd,
+    /// The process that took the lock. A forked child shares the lock, and must not release it.
+    pid: Pid,
 }
 
 impl UringStorage {
@@ -364,7 +367,7 @@ impl StorageProvider for UringStorage {
                 let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC;
                 let fd = rustix::fs::openat(root, &path, flags, Mode::from_raw_mode(NEW_FILE_MODE))?;
                 rustix::fs::flock(&fd, FlockOperation::NonBlockingLockExclusive)?;
-                Ok(UringLock { fd })
+                Ok(UringLock { fd, pid: getpid() })
             });
             lock.await
         }
@@ -443,7 +446,9 @@ impl Drop for UringLock {
     /// Unlocks explicitly. Otherwise the lock would last until the last copy of the descriptor is closed, and a child
     /// process that this program is starting holds copies until its `exec`.
     fn drop(&mut self) {
-        let _unlocked = rustix::fs::flock(&self.fd, FlockOperation::Unlock);
+        if self.pid == getpid() {
+            let _unlocked = rustix::fs::flock(&self.fd, FlockOperation::Unlock);
+        }
     }
 }
 

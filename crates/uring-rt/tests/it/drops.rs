@@ -1,6 +1,7 @@
 //! A dropped handle is closed when the drop returns, even if an operation was in flight. No test here lets the event
 //! loop turn after the drop.
 
+use std::io::ErrorKind;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -10,7 +11,7 @@ use samestep_provider_traits::{
     File, NetworkProvider, OpenOptions, Providers, StorageProvider, TcpListener, TcpStream, TimeProvider,
     UdpSocket,
 };
-use samestep_test_support::wait_until;
+use samestep_test_support::{fork, wait_until};
 use samestep_uring_rt::UringProviders;
 
 use crate::machine::{ANY_PORT, connection, is_readable, machines};
@@ -100,4 +101,17 @@ fn a_dropped_file_is_closed() {
             assert!(!is_open(&path), "{machine:?}");
         });
     }
+}
+
+#[test]
+fn a_forked_child_does_not_release_a_lock() {
+    fork::isolated(|| {
+        for machine in machines() {
+            machine.world(|world| async move {
+                let lock = || world.storage().lock("LOCK".as_ref());
+                let _held = fork::drop_in_child(lock().await.unwrap());
+                assert_eq!(lock().await.unwrap_err().kind(), ErrorKind::WouldBlock);
+            });
+        }
+    });
 }

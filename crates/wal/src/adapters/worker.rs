@@ -8,10 +8,14 @@ use std::task::{Context, Poll, Waker};
 use std::{io, thread};
 
 use crate::blocking::sync::Thread;
+use crate::disk::owner::OwnerProcess;
 
 /// Dropping it waits for the call in progress.
 #[derive(Debug)]
-pub(super) struct Worker(Option<(mpsc::Sender<Weak<dyn Job>>, Thread)>);
+pub(super) struct Worker {
+    running: Option<(mpsc::Sender<Weak<dyn Job>>, Thread)>,
+    owner: OwnerProcess,
+}
 
 /// The result of a call. If it is dropped before the call starts, the call does not run.
 pub(super) struct Call<T>(Arc<Mutex<Slot<T>>>);
@@ -31,13 +35,13 @@ impl Worker {
         let (sender, jobs) = mpsc::channel::<Weak<dyn Job>>();
         let thread =
             Thread::spawn(name, move || jobs.iter().filter_map(|job| job.upgrade()).for_each(Job::run))?;
-        Ok(Self(Some((sender, thread))))
+        Ok(Self { running: Some((sender, thread)), owner: OwnerProcess::current() })
     }
 
     pub(super) fn call<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Call<T> {
         let slot = Slot { work: Some(Box::new(work)), outcome: None, waker: Waker::noop().clone() };
         let slot = Arc::new(Mutex::new(slot));
-        let (sender, _) = self.0.as_ref().expect("only `drop` takes the sender");
+        let (sender, _) = self.running.as_ref().expect("only `drop` takes the sender");
         let job: Weak<Mutex<Slot<T>>> = Arc::downgrade(&slot);
         sender.send(job).expect("the thread must run until the sender is dropped");
         Call(slot)
@@ -46,7 +50,10 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        let Some((sender, thread)) = self.0.take() else { return };
+        let Some((sender, thread)) = self.running.take() else { return };
+        if !self.owner.is_current() {
+            return std::mem::forget((sender, thread));
+        }
         drop(sender);
         // A call or a waker may own the last handle.
         if !thread.is_current() {

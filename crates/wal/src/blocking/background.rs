@@ -5,13 +5,14 @@
 //! [`Ticket`](crate::Ticket) is first awaited as a future. When the log is closed or its last handle is dropped, the
 //! thread is stopped and joined.
 
-use std::io;
 use std::sync::{Arc, PoisonError, TryLockError};
+use std::{io, mem};
 
 use crate::blocking::group_commit::Shared;
 use crate::blocking::preallocate;
 use crate::blocking::sync::{Mutex, Thread};
 use crate::disk::Disk;
+use crate::disk::owner::OwnerProcess;
 use crate::error::ReadError;
 use crate::id::SegmentId;
 use crate::log::Log;
@@ -32,6 +33,7 @@ pub(crate) struct WalInner<D: Disk> {
     pub(crate) removals: Mutex<()>,
     thread: Mutex<Option<Thread>>,
     preparer: Mutex<Option<Thread>>,
+    owner: OwnerProcess,
 }
 
 /// Separate file descriptors for reading, so that a read never waits for a sync.
@@ -56,6 +58,7 @@ impl<D: Disk> WalInner<D> {
             removals: Mutex::new(()),
             thread: Mutex::new(None),
             preparer: Mutex::new(None),
+            owner: OwnerProcess::current(),
         }
     }
 
@@ -134,6 +137,12 @@ impl<D: Disk + Send + 'static> WalInner<D> {
 
 impl<D: Disk> Drop for WalInner<D> {
     fn drop(&mut self) {
+        if !self.owner.is_current() {
+            for thread in [&mut self.thread, &mut self.preparer] {
+                mem::forget(mem::replace(thread, Mutex::new(None)));
+            }
+            return;
+        }
         let is_in_background = self
             .thread
             .lock()

@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use rustix::fs::{Access, AtFlags, Dir, Mode, OFlags};
 
+use crate::disk::owner::OwnerProcess;
+
 /// An open directory. Clones share the descriptor.
 #[derive(Clone, Debug)]
 pub(crate) struct Directory(Arc<File>);
@@ -98,6 +100,7 @@ impl Directory {
 pub(crate) struct DirectoryLock {
     file: File,
     directory: Option<File>,
+    owner: OwnerProcess,
 }
 
 impl DirectoryLock {
@@ -105,7 +108,7 @@ impl DirectoryLock {
     pub(crate) fn take(directory: &Directory, name: &str) -> io::Result<Self> {
         let file = directory.open_or_create(name)?;
         take(&file)?;
-        let mut lock = Self { file, directory: None };
+        let mut lock = Self { file, directory: None, owner: OwnerProcess::current() };
         // Use a separate descriptor, because readers share the other one.
         let own = directory.open_with(".", OFlags::RDONLY | OFlags::DIRECTORY)?;
         match take(&own) {
@@ -120,6 +123,9 @@ impl DirectoryLock {
 
 impl Drop for DirectoryLock {
     fn drop(&mut self) {
+        if !self.owner.is_current() {
+            return;
+        }
         for file in [Some(&self.file), self.directory.as_ref()].into_iter().flatten() {
             // Closing the last descriptor also unlocks, so a failure here has little effect.
             let _unlocked = file.unlock();

@@ -3,6 +3,7 @@
 pub(crate) mod directory;
 #[expect(unsafe_code, reason = "only the caller can ensure that mapped files do not change")]
 pub(crate) mod mmap;
+pub(crate) mod owner;
 pub(crate) mod provider;
 pub(crate) mod read_only;
 pub(crate) mod std_fs;

@@ -11,6 +11,7 @@ mod cli;
 mod dirs;
 #[cfg(target_os = "linux")]
 mod failed_fsync;
+mod forks;
 mod kills;
 #[path = "../it/model.rs"]
 #[expect(dead_code, reason = "the tests in memory use more of it")]
