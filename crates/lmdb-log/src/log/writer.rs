@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::fs::{self, OpenOptions};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -51,6 +52,12 @@ impl WriteOptions {
 /// While another program has a read transaction of LMDB open, freed pages are not reused, and the file grows faster.
 /// If that program is killed, the next write releases its transaction.
 ///
+/// If the data file is removed or replaced, each later write fails with [`WriteError::Io`].
+///
+/// LMDB opens the data file without `O_CLOEXEC`, so child processes inherit it. On macOS, LMDB syncs data pages with
+/// `F_FULLFSYNC`, but writes the meta page only with `O_DSYNC`. So a power cut there may lose the last transaction. Both
+/// limits follow from LMDB's source, and were not tested.
+///
 /// A process can have only one `EpochWriter` per `lock.mdb`. A second one fails with [`WriteError::InUse`], because
 /// closing either would release the locks of both. In a migrated log, the old directory and the first epoch share one
 /// `lock.mdb`.
@@ -72,6 +79,8 @@ impl WriteOptions {
 pub struct EpochWriter<'g> {
     layout: Layout,
     env: Option<Env>,
+    /// The data file, if its file system counts links.
+    linked_file: Option<fs::File>,
     /// The last event, or the last one before this epoch if it has none.
     last: u64,
     _guard: &'g WriteGuard,
@@ -195,7 +204,9 @@ impl<'g> EpochWriter<'g> {
             }
             error => WriteError::lmdb(dir, error),
         })?;
-        let writer = Self { layout, env: Some(env), last, _guard: guard, _lock: lock };
+        let file = env.try_clone_inner_file().map_err(|error| WriteError::lmdb(dir, error))?;
+        let linked_file = matches!(link_count(&file), Some(1..)).then_some(file);
+        let writer = Self { layout, env: Some(env), linked_file, last, _guard: guard, _lock: lock };
         // The process that created the file may have been killed before this fsync.
         sync_dir(dir).map_err(|source| WriteError::Io { path: dir.to_owned(), source })?;
         Ok(writer)
@@ -230,7 +241,8 @@ impl<'g> EpochWriter<'g> {
             }
             transaction.commit()
         };
-        put().map_err(|error| WriteError::lmdb(env.path(), error))
+        put().map_err(|error| WriteError::lmdb(env.path(), error))?;
+        self.check_linked()
     }
 
     /// Appends `values` after the last event, in one transaction. The values are durable on return.
@@ -274,12 +286,22 @@ impl<'g> EpochWriter<'g> {
         if let Some(number) = misplaced {
             return Err(WriteError::Order { number, last });
         }
+        self.check_linked()?;
         self.last = last;
         Ok(())
     }
 
     /// Closes the file, so that this process can open it for writing again. Dropping the writer does the same.
     pub fn close(self) {}
+
+    /// Fails if the data file has lost its last link. LMDB still commits to such a file.
+    fn check_linked(&self) -> Result<(), WriteError> {
+        if self.linked_file.as_ref().and_then(link_count) != Some(0) {
+            return Ok(());
+        }
+        let source = io::Error::other("the file was removed or replaced while it was open");
+        Err(WriteError::Io { path: self.env().path().join(DATA_FILE), source })
+    }
 
     /// Opens the table of events, and creates it if necessary.
     fn events_table(&self, transaction: &mut RwTxn<'_>) -> Result<EventsTable, heed::Error> {
@@ -298,6 +320,22 @@ impl Drop for EpochWriter<'_> {
             env.prepare_for_closing().wait();
         }
     }
+}
+
+/// The number of hard links of `file`.
+///
+/// This asks for nothing else. After a query of the file's times, Linux updates them at the next write, which slows the
+/// next sync by a third.
+fn link_count(file: &fs::File) -> Option<u64> {
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::fs::{AtFlags, StatxFlags, statx};
+        if let Ok(stat) = statx(file, c"", AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC, StatxFlags::NLINK)
+        {
+            return Some(stat.stx_nlink.into());
+        }
+    }
+    file.metadata().ok().map(|metadata| metadata.nlink())
 }
 
 /// Begins a write transaction.

@@ -176,3 +176,15 @@ fn a_forked_child_leaves_the_log_locked() {
         fork::drop_in_child(writer).append(["after the fork"]).unwrap();
     });
 }
+
+#[test]
+fn writes_to_a_removed_data_file_fail() {
+    let dir = tempfile::tempdir().unwrap();
+    let guard = lock::write(&dir.path().join("lock"), HONOUR).unwrap();
+    let options = WriteOptions::default().map_bytes(1 << 20);
+    let mut writer = EpochWriter::create(dir.path(), 0, Layout::default(), options, &guard).unwrap();
+    fs::remove_file(dir.path().join("data.mdb")).unwrap();
+    writer.append(["lost"]).unwrap_err();
+    writer.put_pairs("META", &[("key", b"lost")]).unwrap_err();
+    assert_eq!(writer.last(), 0);
+}

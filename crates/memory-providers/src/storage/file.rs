@@ -218,6 +218,10 @@ impl File for MemoryFile {
     fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.open.disk.poll_budget(cx)
     }
+
+    fn link_count(&self) -> Option<u64> {
+        self.open.metadata().ok()?.links
+    }
 }
 
 impl fmt::Debug for MemoryFile {

@@ -37,6 +37,7 @@ pub fn cases<H: Harness>() -> Vec<Case<H>> {
         case!(a_lock_has_one_holder),
         case!(a_file_tells_its_alignment),
         case!(there_is_room),
+        case!(a_removed_file_has_no_link),
         power_cut!(synced_bytes_survive, write_and_sync, synced_bytes_are_there),
         power_cut!(a_linked_write_and_sync_survives, write_linked, linked_bytes_are_there),
         power_cut!(
@@ -476,6 +477,14 @@ async fn a_file_tells_its_alignment<P: Providers>(world: P) {
         outcome.unwrap();
         assert!(buf.iter().all(|byte| *byte == 7));
     }
+}
+
+async fn a_removed_file_has_no_link<P: Providers>(world: P) {
+    let file = new_file(&world, "file").await;
+    let before = file.link_count();
+    assert!(matches!(before, None | Some(1)), "a new file has {before:?} links");
+    world.storage().remove(Path::new("file")).await.unwrap();
+    assert_eq!(file.link_count(), before.map(|_| 0));
 }
 
 async fn there_is_room<P: Providers>(world: P) {

@@ -293,6 +293,14 @@ pub trait File: Clone + 'static {
     /// Whether reads and writes bypass the page cache.
     fn is_direct(&self) -> bool;
 
+    /// The number of hard links, as in `st_nlink`. It drops to 0 when the file is removed or replaced, although writes and
+    /// syncs still succeed. Unlike [`Self::metadata`], this does not wait, and is cheap enough to follow each sync.
+    ///
+    /// Returns `None` if the number is unknown, which is the default. Some file systems always report 0.
+    fn link_count(&self) -> Option<u64> {
+        None
+    }
+
     /// The layout of a simulated file, for samestep-guest. It is not part of the public interface.
     #[doc(hidden)]
     fn simulated_layout(&self, _window_bytes: u64) -> Option<inodes::Layout> {

@@ -366,6 +366,10 @@ impl File for SimFile {
     fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.open.boot_id.world.poll_budget(cx)
     }
+
+    fn link_count(&self) -> Option<u64> {
+        enter(self.open.boot_id.world, |core| core.disks.link_count(self.open.file))
+    }
 }
 
 impl Drop for OpenFile {

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::{PoisonError, RwLock};
 
@@ -24,6 +24,10 @@ pub(super) trait Backend: fmt::Debug + Send + Sync + 'static {
     /// Whether closing the file may take long.
     fn may_close_block(&self) -> bool {
         true
+    }
+
+    fn link_count(&self) -> Option<u64> {
+        None
     }
 }
 
@@ -157,6 +161,21 @@ impl Backend for Disk {
 
     fn metadata(&self) -> io::Result<Metadata> {
         Ok(metadata_of(&rustix::fs::fstat(&self.file)?))
+    }
+
+    /// This asks for nothing else. After a query of the file's times, Linux updates them at the next write, which slows the
+    /// next sync by a third.
+    fn link_count(&self) -> Option<u64> {
+        #[cfg(target_os = "linux")]
+        {
+            use rustix::fs::{AtFlags, StatxFlags, statx};
+            if let Ok(stat) =
+                statx(&self.file, c"", AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC, StatxFlags::NLINK)
+            {
+                return Some(stat.stx_nlink.into());
+            }
+        }
+        self.file.metadata().ok().map(|metadata| metadata.nlink())
     }
 }
 

@@ -224,10 +224,6 @@ impl File for TokioFile {
             .await?;
         } else {
             budget::charge().await;
-
-            fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
-                budget::poll_spend(cx)
-            }
         }
         self.open.in_flight.take_unseen_error()
     }
@@ -238,6 +234,14 @@ impl File for TokioFile {
 
     fn is_direct(&self) -> bool {
         self.open.is_direct
+    }
+
+    fn link_count(&self) -> Option<u64> {
+        self.open.backend.borrow().as_ref()?.link_count()
+    }
+
+    fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
+        budget::poll_spend(cx)
     }
 }
 

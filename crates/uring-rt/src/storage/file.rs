@@ -14,6 +14,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use rustix::fs::{AtFlags, StatxFlags, statx};
 use samestep_local_sync::WaitList;
 use samestep_provider_traits::{
     Access, Alignment, BufResult, File, FileKind, IoBuf, IoBufMut, Metadata, OpenOptions,
@@ -706,6 +707,12 @@ impl File for UringFile {
 
     fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
         budget::poll_spend(cx)
+    }
+
+    fn link_count(&self) -> Option<u64> {
+        let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
+        let stat = statx(&**self.state.open_fd().ok()?, c"", flags, StatxFlags::NLINK).ok()?;
+        Some(stat.stx_nlink.into())
     }
 }
 

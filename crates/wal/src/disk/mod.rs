@@ -1,6 +1,7 @@
 //! Drivers that perform operations on files: over `std`, over a storage provider, and read-only.
 
 pub(crate) mod directory;
+mod links;
 #[expect(unsafe_code, reason = "only the caller can ensure that mapped files do not change")]
 pub(crate) mod mmap;
 pub(crate) mod owner;

@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 
 use samestep_provider_traits::{File, IoBufMut, OpenOptions, StorageProvider};
 
+use crate::disk::links::LinkCheck;
 use crate::op::{FileName, Op};
 
 /// One directory of a provider's storage.
 pub(crate) struct ProviderDisk<S: StorageProvider> {
     storage: S,
     dir: PathBuf,
-    files: BTreeMap<FileName, S::File>,
+    files: BTreeMap<FileName, (S::File, LinkCheck)>,
     lock: Option<S::Lock>,
     is_read_only: bool,
     /// The log may be created, so the directory may be empty.
@@ -43,7 +44,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
                 (Op::ReadAt { file, offset, buf }, outcome)
             }
             Op::WriteAt { file, offset, buf } => {
-                let Some(handle) = self.files.get(&file) else {
+                let Some((handle, _)) = self.files.get(&file) else {
                     return (Op::WriteAt { file, offset, buf }, Err(not_open(file)));
                 };
                 let (outcome, buf) = handle.write_all_at(buf, offset).await;
@@ -111,20 +112,24 @@ impl<S: StorageProvider> ProviderDisk<S> {
                     outcome => outcome?,
                 };
                 let len = handle.metadata().await?.len;
-                self.files.insert(*file, handle);
+                self.insert(*file, handle);
                 Ok(len)
             }
             Op::Create { file } => {
                 let options = OpenOptions::read_write().create_empty();
                 let handle = self.storage.open(&self.path(*file), options).await?;
-                self.files.insert(*file, handle);
+                self.insert(*file, handle);
                 Ok(0)
             }
             Op::WriteZeros { file, len, may_be_hole: true } => {
                 self.file(*file)?.set_len(*len).await.map(|()| 0)
             }
             Op::WriteZeros { file, len, may_be_hole: false } => self.write_zeros(*file, *len).await,
-            Op::SyncData { file } => self.file(*file)?.sync_data().await.map(|()| 0),
+            Op::SyncData { file } => {
+                let (handle, links) = self.files.get(file).ok_or_else(|| not_open(*file))?;
+                handle.sync_data().await?;
+                links.verify(handle.link_count()).map(|()| 0)
+            }
             Op::SetLen { file, len } => self.file(*file)?.set_len(*len).await.map(|()| 0),
             Op::Remove { file } => {
                 self.files.remove(file);
@@ -135,7 +140,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
                 Ok(0)
             }
             Op::Close { file } => match self.files.remove(file) {
-                Some(handle) => handle.close().await.map(|()| 0),
+                Some((handle, _)) => handle.close().await.map(|()| 0),
                 None => Ok(0),
             },
             Op::ReadAt { .. } | Op::WriteAt { .. } | Op::List { .. } => {
@@ -150,7 +155,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
     }
 
     async fn read_at(&self, file: FileName, offset: u64, buf: Vec<u8>) -> (Vec<u8>, io::Result<u64>) {
-        let Some(handle) = self.files.get(&file) else { return (buf, Err(not_open(file))) };
+        let Some((handle, _)) = self.files.get(&file) else { return (buf, Err(not_open(file))) };
         let wanted = buf.len();
         let mut read = 0;
         let mut rest = buf.slice_mut(0..wanted);
@@ -191,8 +196,13 @@ impl<S: StorageProvider> ProviderDisk<S> {
         Ok(len)
     }
 
+    fn insert(&mut self, file: FileName, handle: S::File) {
+        let links = LinkCheck::new(handle.link_count());
+        self.files.insert(file, (handle, links));
+    }
+
     fn file(&self, file: FileName) -> io::Result<&S::File> {
-        self.files.get(&file).ok_or_else(|| not_open(file))
+        self.files.get(&file).map(|(handle, _)| handle).ok_or_else(|| not_open(file))
     }
 
     fn path(&self, file: FileName) -> PathBuf {

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Component, PathBuf};
 
 use bytes::Bytes;
 
 use crate::disk::Disk;
 use crate::disk::directory::{DirectoryLock, LazyDirectory};
+use crate::disk::links::LinkCheck;
 use crate::disk::mmap::Maps;
 use crate::format::{BLOCK_BYTES, HeaderRead, SegmentHeader};
 use crate::id::{LogId, SegmentId};
@@ -39,6 +40,7 @@ pub struct StdDisk {
 struct Handle {
     file: File,
     is_writable: bool,
+    links: LinkCheck,
 }
 
 impl StdDisk {
@@ -130,9 +132,10 @@ impl StdDisk {
             }
             outcome => (outcome?, true),
         };
-        let len = handle.metadata()?.len();
-        self.files.insert(file, Handle { file: handle, is_writable });
-        Ok(len)
+        let metadata = handle.metadata()?;
+        let links = LinkCheck::new(Some(metadata.nlink()));
+        self.files.insert(file, Handle { file: handle, is_writable, links });
+        Ok(metadata.len())
     }
 
     /// Creates a file and replaces an existing one. But it never replaces a segment with a valid header, because only
@@ -150,7 +153,8 @@ impl StdDisk {
             }
             outcome => outcome?,
         };
-        self.files.insert(file, Handle { file: handle, is_writable: true });
+        let links = LinkCheck::new(link_count(&handle));
+        self.files.insert(file, Handle { file: handle, is_writable: true, links });
         Ok(0)
     }
 
@@ -184,6 +188,12 @@ impl StdDisk {
         }
         Ok(len)
     }
+
+    fn sync_data(&self, file: FileName) -> io::Result<()> {
+        self.file_to_write(file)?.sync_data()?;
+        let handle = &self.files[&file];
+        handle.links.verify(link_count(&handle.file))
+    }
 }
 
 impl Disk for StdDisk {
@@ -207,7 +217,7 @@ impl Disk for StdDisk {
                 self.file_to_write(*file)?.set_len(*len).map(|()| 0)
             }
             Op::WriteZeros { file, len, may_be_hole: false } => self.write_zeros(*file, *len),
-            Op::SyncData { file } => self.file_to_write(*file)?.sync_data().map(|()| 0),
+            Op::SyncData { file } => self.sync_data(*file).map(|()| 0),
             Op::Remove { file } => {
                 self.files.remove(file);
                 if let FileName::Segment(id) = file {
@@ -233,6 +243,22 @@ impl Disk for StdDisk {
     fn in_memory(&self, segment: SegmentId) -> Option<Bytes> {
         self.maps.get(segment)
     }
+}
+
+/// The number of hard links of `file`.
+///
+/// This asks for nothing else. After a query of the file's times, Linux updates them at the next write, which slows the
+/// next sync by a third.
+fn link_count(file: &File) -> Option<u64> {
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::fs::{AtFlags, StatxFlags, statx};
+        if let Ok(stat) = statx(file, c"", AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC, StatxFlags::NLINK)
+        {
+            return Some(stat.stx_nlink.into());
+        }
+    }
+    file.metadata().ok().map(|metadata| metadata.nlink())
 }
 
 /// Whether the file begins with a segment header.

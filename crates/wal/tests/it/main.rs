@@ -29,6 +29,7 @@ mod read_costs;
 mod read_races;
 mod reads;
 mod recorder;
+mod removed;
 mod replay;
 mod sample;
 mod send_wal;

@@ -57,6 +57,12 @@ impl Disks {
         Some(Layout { length: contents.len(), windows: contents.used_windows(window_bytes) })
     }
 
+    pub(crate) fn link_count(&mut self, file: FileId) -> Option<u64> {
+        let disk = &mut self.nodes[file.node.0 as usize];
+        let inode = disk.handle_mut(file)?.inode;
+        disk.tree.metadata(inode).links
+    }
+
     pub(crate) fn was_preloaded(&self, node: NodeId, path: &Path) -> bool {
         self.nodes[node.0 as usize].tree.preloaded.contains(path)
     }

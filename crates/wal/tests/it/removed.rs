@@ -1,0 +1,59 @@
+//! Another program removes or replaces the files of an open log.
+
+use std::fs;
+use std::path::Path;
+
+use samestep_memory_providers::MemoryWorld;
+use samestep_provider_traits::{Providers, StorageProvider};
+use samestep_wal::{AppendError, AsyncWal, CommitPolicy, SyncError, Wal};
+
+use crate::support::small;
+
+fn remove(dir: &Path) {
+    fs::remove_dir_all(dir).unwrap();
+}
+
+fn replace_by_copies(dir: &Path) {
+    let files: Vec<_> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
+    for file in files {
+        fs::copy(&file, dir.join("copy")).unwrap();
+        fs::rename(dir.join("copy"), file).unwrap();
+    }
+}
+
+#[test]
+fn the_next_sync_poisons_the_log() {
+    for unlink in [remove, replace_by_copies] {
+        for commit in [CommitPolicy::StrictSync, CommitPolicy::NoSync] {
+            let dir = tempfile::tempdir().unwrap();
+            let (wal, _) = Wal::open(dir.path(), small().commit(commit)).unwrap();
+            unlink(dir.path());
+            assert_eq!(wal.append(b"lost").is_ok(), commit == CommitPolicy::NoSync);
+            assert!(matches!(wal.sync(), Err(SyncError::Poisoned(_))));
+            assert!(matches!(wal.append(b"later"), Err(AppendError::Poisoned(_))));
+        }
+    }
+}
+
+#[test]
+fn the_close_of_a_reopened_log_fails() {
+    let dir = tempfile::tempdir().unwrap();
+    Wal::open(dir.path(), small()).unwrap().0.close().unwrap();
+    let (wal, _) = Wal::open(dir.path(), small()).unwrap();
+    wal.append(b"lost").unwrap();
+    remove(dir.path());
+    assert!(matches!(wal.close(), Err(SyncError::Poisoned(_))));
+}
+
+#[test]
+fn the_next_sync_poisons_an_async_log() {
+    MemoryWorld::new(1).block_on(|world| async move {
+        let storage = world.storage();
+        let dir = Path::new("log");
+        let (mut wal, _) = AsyncWal::open(storage.clone(), dir, small()).await.unwrap();
+        for entry in storage.list(dir).await.unwrap() {
+            storage.remove(&dir.join(entry.name)).await.unwrap();
+        }
+        assert!(matches!(wal.append(b"lost").await, Err(AppendError::Poisoned(_))));
+    });
+}
