@@ -21,10 +21,12 @@ use samestep_lmdb_log::{OpenError, ReadError};
 mod copy;
 mod events;
 mod info;
+mod interpreter;
 mod lock;
 mod maintain;
 mod play;
 mod preflight;
+mod progress;
 mod rock;
 mod stats;
 mod verify;
@@ -86,7 +88,7 @@ Exit codes:
 
 info, epochs, verify, show, dump, stats and lock change nothing in PIER and create no lock file. If another process \
 has the pier, info, epochs and stats read it without a lock, and so does export --live. All other commands exit \
-with 3. No command ends a process.";
+with 3. No command ends a process that it has not started.";
 
 #[derive(Debug, Subcommand)]
 enum Command {
@@ -105,7 +107,7 @@ enum Command {
     Epochs(info::Args),
     /// Checks every page and every event, and prints each problem with its location, loss and remedy.
     #[command(
-        after_help = "Examples:\n  samestep-lmdb verify zod && echo sound\n  samestep-lmdb verify --json zod | jq -r '.findings[].what'"
+        after_help = "Examples:\n  samestep-lmdb verify zod && echo sound\n  samestep-lmdb verify zod --replay --serf ./urbit\n  samestep-lmdb verify --json zod | jq -r '.findings[].what'"
     )]
     Verify(verify::Args),
     /// Shows one event.
@@ -150,12 +152,12 @@ enum Command {
     /// Creates a pier from an exported copy, after checking every page and event of the copy.
     #[command(after_help = "Examples:\n  samestep-lmdb import /backup/zod-2031-05-01 zod")]
     Import(copy::ImportArgs),
-    /// Replays the log on the reference Nock machine, and checks the mug of every event.
+    /// Replays the log, and checks the mug of every event. A real ship needs --serf.
     ///
     /// It writes nothing into the pier. If an event crashes, the replay ends with its trace; the event is neither
     /// skipped nor replaced.
     #[command(
-        after_help = "Examples:\n  samestep-lmdb play zod --full\n  samestep-lmdb play zod -n 717 --state zod-state --snap-at 10000\n  samestep-lmdb play zod --soft-mugs --json | jq .first_divergence"
+        after_help = "Examples:\n  samestep-lmdb play zod --full --serf ./urbit\n  samestep-lmdb play zod -n 717 --state zod-state --snap-at 10000\n  samestep-lmdb play zod --soft-mugs --json | jq .first_divergence"
     )]
     Play(play::Args),
     /// Lists and writes rocks: saved kernels that every release of Vere can load.

@@ -1,5 +1,6 @@
 //! `rock`: lists and writes rocks.
 
+use std::error::Error;
 use std::fs;
 use std::io::Write;
 use std::path::PathBuf;
@@ -8,15 +9,17 @@ use clap::Subcommand;
 use samestep_noun::{CueError, CueLimits};
 use serde_json::json;
 
-use super::play::chain;
+use super::interpreter::{InterpreterArgs, start_epoch};
+use super::play::{chain, of_play};
+use super::progress::Progress;
 use super::{
     Failed, Outcome, Output, PierArgs, at, human_bytes, print_json, print_message, text_of, warn_if_newer,
 };
 use crate::links;
-use crate::machine::{Budget, Machine, NockMachine};
-use crate::play::{PlayOptions, Start, play};
+use crate::machine::Machine;
+use crate::play::{End, PlayOptions, Start, play};
 use crate::rock::{self, Rock, RockError};
-use crate::vere::Access;
+use crate::vere::{Access, Survey};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -44,13 +47,17 @@ enum Action {
         /// Start with the first event, even if there are rocks.
         #[arg(short, long)]
         full: bool,
+        #[command(flatten)]
+        interpreter: InterpreterArgs,
     },
 }
 
 pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
     match &args.action {
         Action::List { pier } => list(pier),
-        Action::Save { pier, replay_to, to, full } => save(pier, *replay_to, to.as_ref(), *full),
+        Action::Save { pier, replay_to, to, full, interpreter } => {
+            save(pier, interpreter, *replay_to, to.as_ref(), *full)
+        }
     }
 }
 
@@ -91,7 +98,13 @@ fn list(args: &PierArgs) -> Result<Outcome, Failed> {
     Ok(outcome)
 }
 
-fn save(args: &PierArgs, target: Option<u64>, to: Option<&PathBuf>, full: bool) -> Result<Outcome, Failed> {
+fn save(
+    args: &PierArgs,
+    interpreter: &InterpreterArgs,
+    target: Option<u64>,
+    to: Option<&PathBuf>,
+    full: bool,
+) -> Result<Outcome, Failed> {
     if let Some(path) = to {
         // The replay can take hours, so fail before it.
         at(path, rock::check_file(path))?;
@@ -100,19 +113,34 @@ fn save(args: &PierArgs, target: Option<u64>, to: Option<&PathBuf>, full: bool) 
     let pier = args.open(if to.is_some() { Access::Read } else { Access::Write })?;
     let start = if full { Start::First } else { Start::Nearest };
     let options = PlayOptions { target, start, ..PlayOptions::default() };
-    let machine = NockMachine::new(Budget::default());
-    let (mut replay, report) = match play(&pier, machine, None, &options, &mut ()) {
+    let survey = Survey::of(&pier)?;
+    let mut progress = Progress::start(target.or(survey.last()).unwrap_or(0))?;
+    let failed = |error: &dyn Error, outcome| {
+        print_message(chain(error));
+        Ok(outcome)
+    };
+    let machine = match interpreter.start(start_epoch(&survey), None, &progress) {
+        Ok(machine) => machine,
+        Err(error) => return failed(&error, error.outcome()),
+    };
+    let played = play(&pier, machine, None, &options, &mut progress);
+    progress.finish()?;
+    let (mut replay, report) = match played {
         Ok(played) => played,
-        Err(error) => {
-            print_message(chain(&error));
-            return Ok(super::play::of_play(&error));
-        }
+        Err(error) => return failed(&error, of_play(&error)),
     };
     let number = replay.number();
+    if report.replay.end == End::Interrupted {
+        print_message(format_args!("stopped after event {number}: no rock was written"));
+        return Ok(Outcome::Replay);
+    }
     if let Some(target) = target.filter(|target| *target > number) {
         print_message(format_args!("the log ends before event {target}: the rock is of event {number}"));
     }
-    let jam = replay.machine_mut().snapshot().map_err(|error| Failed::Usage(chain(&error)))?;
+    let jam = match replay.machine_mut().snapshot() {
+        Ok(jam) => jam,
+        Err(error) => return failed(&error, Outcome::Replay),
+    };
     let path = match to {
         Some(path) => {
             at(path, rock::write_file(path, &jam))?;
@@ -120,10 +148,7 @@ fn save(args: &PierArgs, target: Option<u64>, to: Option<&PathBuf>, full: bool) 
         }
         None => match rock::write(pier.root(), number, &jam) {
             Ok(path) => path,
-            Err(error) => {
-                print_message(chain(&error));
-                return Ok(Outcome::Disk);
-            }
+            Err(error) => return failed(&error, Outcome::Disk),
         },
     };
     let mug = format!("{:08x}", report.replay.mug);

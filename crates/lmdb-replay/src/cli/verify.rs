@@ -5,23 +5,34 @@ use std::io::{self, Write};
 use samestep_lmdb_log::OpenError;
 use serde_json::{Value, json};
 
+use super::interpreter::{Interpreter, InterpreterArgs, InterpreterError, start_epoch};
 use super::play::{chain, of_play};
-use super::{Failed, Outcome, Output, PierArgs, counted, of_pier, print_json, progress_bar, text_of};
-use crate::machine::{Budget, NockMachine};
-use crate::play::{MugCheck, PlayError, PlayOptions, Start, play};
+use super::progress::Progress;
+use super::{
+    Failed, Outcome, Output, PierArgs, counted, of_pier, print_json, print_message, progress_bar, text_of,
+};
+use crate::machine::{FailureKind, Machine};
+use crate::play::{End, MugCheck, PlayError, PlayOptions, ReplayFailure, Start, play};
+use crate::rock;
 use crate::vere::maintain::{MaintainError, refuse_unknown};
+use crate::vere::start_points::is_rock;
 use crate::vere::{Access, Depth, Finding, Pier, PierError, Problem, Severity, Verified, verify};
 
 #[derive(Debug, clap::Args)]
+#[command(group(clap::ArgGroup::new("replay_options").args(["serf", "loom", "timeout"]).multiple(true).requires("replay")))]
 pub(super) struct Args {
     #[command(flatten)]
     pier: PierArgs,
     /// Check pages and the bounds of epochs only. Reads no event.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "replay_options")]
     quick: bool,
     /// Also replay the log, and check the mug of every event. Takes as long as `play --full`.
+    ///
+    /// The exit code is 1 if there is no state to start from, and 4 if the replay was stopped.
     #[arg(long, conflicts_with = "quick")]
     replay: bool,
+    #[command(flatten)]
+    interpreter: InterpreterArgs,
 }
 
 pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
@@ -39,7 +50,11 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
         }
     })?;
     bar.finish_and_clear();
-    let unchecked = if args.replay { replay(&pier, &mut verified) } else { Some(NO_REPLAY.to_owned()) };
+    let Unchecked { what: unchecked, outcome: replay_outcome } = if args.replay {
+        replay(args, &pier, &mut verified)?
+    } else {
+        Unchecked::accepted(Some(NO_REPLAY.to_owned()))
+    };
     let unchecked: Vec<String> = args
         .quick
         .then(|| "events: run without --quick to check them".to_owned())
@@ -55,13 +70,13 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
     let outcome = if verified.findings.iter().any(is_unreadable) {
         Outcome::Disk
     } else if verified.is_sound() {
-        Outcome::Sound
+        replay_outcome
     } else {
         Outcome::Findings
     };
     if args.pier.json {
         print_json(&json!({
-            "is_sound": verified.is_sound(),
+            "is_sound": outcome == Outcome::Sound,
             "events": verified.events,
             "epochs": verified.survey.epochs.len(),
             "findings": verified.findings.iter().map(finding_json).collect::<Vec<_>>(),
@@ -77,7 +92,7 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
     }
     let count = |severity| verified.findings.iter().filter(|finding| finding.severity() == severity).count();
     let verdict = if verified.is_sound() {
-        "sound".to_owned()
+        if outcome == Outcome::Sound { "sound" } else { "not verified" }.to_owned()
     } else {
         let cases = counted(count(Severity::Damage) as u64, "case");
         format!("{cases} of corruption, {}", counted(count(Severity::Warning) as u64, "warning"))
@@ -90,47 +105,105 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
     Ok(outcome)
 }
 
+/// The part of the log whose mugs were not checked.
+struct Unchecked {
+    what: Option<String>,
+    /// The exit code if there is no finding.
+    outcome: Outcome,
+}
+
+impl Unchecked {
+    fn accepted(what: Option<String>) -> Self {
+        Self { what, outcome: Outcome::Sound }
+    }
+
+    /// Reports a replay that did not start or did not finish.
+    fn failed(why: &str, outcome: Outcome) -> Self {
+        print_message(why);
+        Self { what: Some(format!("mugs of events: {why}")), outcome }
+    }
+}
+
 /// Replays the log from the earliest state, and adds a finding if the mugs differ from the recorded ones.
-///
-/// Returns a description of the part that could not be checked.
-fn replay(pier: &Pier, verified: &mut Verified) -> Option<String> {
-    let first = verified.survey.first().unwrap_or(1);
-    let start = if first <= 1 { Start::First } else { Start::Nearest };
+fn replay(args: &Args, pier: &Pier, verified: &mut Verified) -> io::Result<Unchecked> {
+    let survey = &verified.survey;
+    let first =
+        survey.first().or(survey.epochs.first().map(|epoch| epoch.number.saturating_add(1))).unwrap_or(1);
+    let mut progress = Progress::start(survey.last().unwrap_or(0))?;
+    progress.prints_divergences = false;
+    let machine = match args.interpreter.start(start_epoch(survey), None, &progress) {
+        Ok(machine) => machine,
+        Err(error) => return Ok(Unchecked::failed(&chain(&error), error.outcome())),
+    };
+    let start = earliest_start(
+        pier,
+        first,
+        survey.last().unwrap_or(first.saturating_sub(1)),
+        machine.loaded_event(),
+    )?;
     let options = PlayOptions::default().start(start).mugs(MugCheck::Soft);
-    let played = play(pier, NockMachine::new(Budget::default()), None, &options, &mut ());
-    let why = match played {
-        Ok((_, report)) => {
-            let found = report.replay;
-            let unchecked = (found.start >= first).then(|| {
-                format!("mugs of events up to {}: there is no earlier state to replay from", found.start)
-            });
-            let Some(first) = found.first_divergence else { return unchecked };
-            match found.diverged {
+    let played = play(pier, machine, None, &options, &mut progress).map(|(_, report)| report.replay);
+    progress.finish()?;
+    let mut problem = progress.first_divergence.map(|first| first.to_string());
+    let unchecked = match played {
+        Ok(found) if found.end == End::Interrupted => Unchecked::failed(
+            &format!("the replay was stopped after event {}", found.number),
+            Outcome::Replay,
+        ),
+        Ok(found) => {
+            let summary = found.first_divergence.map(|first| match found.diverged {
                 1 => {
                     format!("{first}; the mugs of all other events match, so only this recorded one is wrong")
                 }
                 count => format!("{first}; in total, {count} recorded mugs differ"),
-            }
+            });
+            problem = summary.or(problem);
+            Unchecked::accepted((found.start >= first).then(|| {
+                format!("mugs of events up to {}: there is no earlier state to replay from", found.start)
+            }))
         }
-        Err(PlayError::Empty) => return None,
-        Err(error @ PlayError::Refused(_)) => return Some(format!("mugs of all events: {error}")),
-        Err(error @ PlayError::NoStart { .. }) => {
-            return Some(format!(
-                "mugs of events: {}; a replay cannot start from Vere's own snapshots",
-                chain(&error)
-            ));
-        }
+        Err(PlayError::Empty) => Unchecked::accepted(None),
+        Err(error) if is_inconclusive(&error) => Unchecked::failed(&chain(&error), of_play(&error)),
         // Corruption of the log is already among the findings.
         Err(error) if of_play(&error) == Outcome::Findings && !verified.is_sound() => {
-            return Some(format!("mugs of all events: {}", chain(&error)));
+            Unchecked::accepted(Some(format!("mugs of all events: {}", chain(&error))))
         }
-        Err(error) => chain(&error),
+        Err(error) => {
+            problem = Some(chain(&error));
+            Unchecked::accepted(None)
+        }
     };
-    verified.findings.push(Finding { path: pier.log_dir(), problem: Problem::Replay { why } });
-    None
+    verified
+        .findings
+        .extend(problem.map(|why| Finding { path: pier.log_dir(), problem: Problem::Replay { why } }));
+    Ok(unchecked)
 }
 
-const NO_REPLAY: &str = "mugs of events: pass --replay to check them";
+/// The start that checks the most of the events `first` to `last`. `loaded` is the event of the interpreter's own state.
+fn earliest_start(pier: &Pier, first: u64, last: u64, loaded: u64) -> io::Result<Start> {
+    if first <= 1 {
+        return Ok(Start::First);
+    }
+    let usable = first - 1..=last;
+    let is_better = |rock: u64| usable.contains(&rock) && (rock < loaded || !usable.contains(&loaded));
+    let mut rocks = rock::list(pier.root())?.into_iter().map(|(number, _)| number);
+    Ok(rocks.find(|rock| is_better(*rock) && is_rock(pier.root(), *rock)).map_or(Start::First, Start::Rock))
+}
+
+/// Whether the failure of a replay is no evidence of corruption.
+fn is_inconclusive(error: &PlayError<InterpreterError>) -> bool {
+    match error {
+        PlayError::Refused(_) | PlayError::NoStart { .. } => true,
+        PlayError::Replay(
+            ReplayFailure::Boot { source, .. }
+            | ReplayFailure::Event { source, .. }
+            | ReplayFailure::Restore { source, .. },
+        ) => !matches!(Interpreter::failure_kind(source), FailureKind::Crash | FailureKind::Unreadable),
+        _ => false,
+    }
+}
+
+const NO_REPLAY: &str = "mugs of events: pass --replay to check them, and --serf for a real ship";
 
 const ADVICE: &str = "restore the file from a copy, or `salvage` what is readable into a new pier";
 

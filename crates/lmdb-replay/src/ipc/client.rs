@@ -4,19 +4,21 @@ use std::fmt;
 use std::fs;
 use std::io;
 use std::path::PathBuf;
-use std::process::{Child, ChildStdin, ChildStdout, Command as Program, Stdio};
+use std::process::{Command as Program, ExitStatus};
 
-use samestep_noun::{CueError, CueLimits, Noun};
+use samestep_noun::{CueError, CueLimits, Noun, Watch};
 
 use crate::ipc::message::MessageError;
-use crate::ipc::newt::{Decoder, FrameError, write_frame};
+use crate::ipc::newt::FrameError;
+use crate::ipc::running::{Running, Wait};
 use crate::ipc::serf::{Command, PROTOCOL, Reply};
-use crate::machine::{FailureKind, Machine, Reclaim};
+use crate::machine::{FailureKind, Machine, NockWatch, Reclaim};
 use crate::rock::{self, RockError};
 
 /// Describes how to start a serf, the process of Vere 3.x that runs the kernel.
 ///
-/// The command line is that of Vere: `PROGRAM serf PIER KEY WAG HAP LOOM EVE EPH TOSS PER`.
+/// The command line is that of Vere: `PROGRAM serf PIER KEY WAG HAP LOOM EVE EPH TOSS PER`. The flags and the sizes
+/// of the caches are the defaults of Vere's king.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SerfProcess {
@@ -52,34 +54,19 @@ impl SerfProcess {
     }
 
     /// Starts the process from rock `rock`, or from its own state if `rock` is 0.
-    fn start(&self, rock: u64) -> Result<Running, ClientError> {
+    fn spawn(&self, rock: u64, is_watched: bool) -> Result<Running, ClientError> {
         let mut program = Program::new(&self.program);
-        program.arg("serf").arg(&self.folder).args(["0:0:0:0", "0", "0"]);
-        program.args([self.loom_bits.to_string(), rock.to_string()]).args(["0", "0", "0"]);
-        // Standard error is inherited, for text. Frames use only the pipes.
-        let spawned = program.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-        let mut child =
-            spawned.map_err(|source| ClientError::Start { program: self.program.clone(), source })?;
-        let pipes = child.stdin.take().zip(child.stdout.take());
-        let (stdin, stdout) = pipes.expect("a child with piped input and output must have both pipes");
-        let decoder = Decoder::new(self.frame_bytes_max);
-        let mut running = Running {
-            child,
-            stdin: Some(stdin),
-            stdout: Some(stdout),
-            decoder,
-            event: 0,
-            mug: 0,
-            limit: self.frame_bytes_max,
-        };
-        match running.reply(&mut |_| {})? {
-            Reply::Ripe { protocol: PROTOCOL, event, mug, .. } => {
-                (running.event, running.mug) = (event, mug);
-                Ok(running)
-            }
-            Reply::Ripe { protocol, .. } => Err(ClientError::Protocol { found: protocol }),
-            reply => Err(unexpected("the start", &reply)),
-        }
+        program.arg("serf").arg(&self.folder).args(["0:0:0:0", HASHLESS, CACHE_ENTRIES]);
+        program.args([self.loom_bits.to_string(), rock.to_string()]).args(["0", "0", CACHE_ENTRIES]);
+        Running::spawn(program, self.frame_bytes_max, is_watched)
+            .map_err(|source| ClientError::Start { program: self.program.clone(), source })
+    }
+
+    /// A noun may take a hundred times the memory of the largest frame. The events that boot a ship can need more than
+    /// the default limit.
+    fn cue_limits(&self) -> CueLimits {
+        let bytes = (self.frame_bytes_max as usize).saturating_mul(100);
+        CueLimits::new(bytes.max(CueLimits::default().memory_bytes_max))
     }
 }
 
@@ -101,6 +88,9 @@ pub struct Slog {
 pub struct SerfMachine {
     process: SerfProcess,
     running: Running,
+    event: u64,
+    mug: u32,
+    watch: Option<NockWatch>,
     slog: Box<dyn FnMut(Slog)>,
 }
 
@@ -111,8 +101,23 @@ impl SerfMachine {
     ///
     /// [`ClientError`].
     pub fn start(process: SerfProcess) -> Result<Self, ClientError> {
-        let running = process.start(0)?;
-        Ok(Self { process, running, slog: Box::new(|_| {}) })
+        Self::start_with(process, None)
+    }
+
+    /// Like [`Self::start`], with a callback that can stop this start and each event. It is called at least every 50 ms
+    /// while the machine waits for either. [`Watch::Interrupt`] also stops a restore. Nothing stops a save.
+    ///
+    /// After [`Watch::Deadline`], the serf gets SIGINT. After [`Watch::Interrupt`], it first has 1 s to finish. Vere
+    /// abandons the event at that signal, and keeps the state before it. A serf that has not answered 5 s later is killed.
+    ///
+    /// The serf runs in its own process group, which the terminal's Ctrl-C does not reach. A `/bin/sh` kills that group
+    /// when the machine is dropped, or when this process ends.
+    ///
+    /// # Errors
+    ///
+    /// [`ClientError`].
+    pub fn start_watched(process: SerfProcess, watch: NockWatch) -> Result<Self, ClientError> {
+        Self::start_with(process, Some(watch))
     }
 
     /// Sets the callback for texts that the serf sends for the user. Default: they are dropped.
@@ -123,18 +128,68 @@ impl SerfMachine {
 
     /// The last event that the serf's state includes.
     pub fn event(&self) -> u64 {
-        self.running.event
+        self.event
+    }
+
+    fn start_with(process: SerfProcess, watch: Option<NockWatch>) -> Result<Self, ClientError> {
+        let running = process.spawn(0, watch.is_some())?;
+        let mut machine = Self { process, running, event: 0, mug: 0, watch, slog: Box::new(|_| {}) };
+        machine.await_ripe(&machine.watch())?;
+        Ok(machine)
+    }
+
+    fn watch(&self) -> impl Fn() -> Watch + use<> {
+        let watch = self.watch.clone();
+        move || watch.as_ref().map_or(Watch::Continue, |watch| watch())
+    }
+
+    fn await_ripe(&mut self, watch: &dyn Fn() -> Watch) -> Result<(), ClientError> {
+        match self.reply(&mut Wait::new(watch))? {
+            Reply::Ripe { event, mug, .. } => {
+                (self.event, self.mug) = (event, mug);
+                Ok(())
+            }
+            reply => Err(unexpected("the start", &reply)),
+        }
+    }
+
+    /// Starts the process again, from rock `rock`, or from its own state if `rock` is 0.
+    fn restart(&mut self, rock: u64) -> Result<(), ClientError> {
+        self.running.end();
+        self.running = self.process.spawn(rock, self.watch.is_some())?;
+        // A large rock may take longer than any event.
+        let watch = self.watch();
+        self.await_ripe(&|| if watch() == Watch::Interrupt { Watch::Interrupt } else { Watch::Continue })
+    }
+
+    fn load_rock(&mut self, number: u64) -> Result<(), ClientError> {
+        self.restart(number)?;
+        if self.event != number {
+            // Vere has loaded the rock, but counts events from its own snapshot. A new snapshot gets the rock's event.
+            self.ask_live(&Command::Save { event: self.event })?;
+            self.restart(0)?;
+        }
+        let found = self.event;
+        if found == number { Ok(()) } else { Err(ClientError::WrongEvent { expected: number, found }) }
     }
 
     fn play(&mut self, event: u64, list: Vec<Noun>) -> Result<(), ClientError> {
         let end = event + list.len() as u64 - 1;
-        match self.ask(&Command::Play { event, list })? {
+        let watch = self.watch();
+        let mut wait = Wait::new(&watch);
+        match self.ask(&Command::Play { event, list }, &mut wait)? {
+            Reply::PlayBail { .. } if wait.is_overdue() => Err(ClientError::TimedOut { has_ended: false }),
+            _ if wait.is_overdue() => {
+                // The state includes the late event, which cannot be undone.
+                self.running.end();
+                Err(ClientError::TimedOut { has_ended: true })
+            }
             Reply::PlayDone { mug } => {
-                (self.running.event, self.running.mug) = (end, mug);
+                (self.event, self.mug) = (end, mug);
                 Ok(())
             }
             Reply::PlayBail { event, mug, goof } => {
-                (self.running.event, self.running.mug) = (event, mug);
+                (self.event, self.mug) = (event, mug);
                 let mote = goof.as_pair().and_then(|(mote, _)| mote.to_cord()).unwrap_or_default();
                 Err(ClientError::Bail { event, mote, goof: goof.to_string() })
             }
@@ -143,7 +198,7 @@ impl SerfMachine {
     }
 
     fn cue(&self, payload: &[u8]) -> Result<Noun, ClientError> {
-        let limits = self.running.cue_limits();
+        let limits = self.process.cue_limits();
         Noun::cue_within(payload, &limits).map_err(|source| ClientError::Payload { source })
     }
 
@@ -154,16 +209,31 @@ impl SerfMachine {
     }
 
     fn ask_live(&mut self, command: &Command) -> Result<(), ClientError> {
-        match self.ask(command)? {
+        match self.ask(command, &mut Wait::new(&|| Watch::Continue))? {
             Reply::Live => Ok(()),
             reply => Err(unexpected("%live", &reply)),
         }
     }
 
-    fn ask(&mut self, command: &Command) -> Result<Reply, ClientError> {
-        let stdin = self.running.stdin.as_mut().ok_or(ClientError::Ended)?;
-        write_frame(stdin, &command.to_noun().jam())?;
-        self.running.reply(&mut self.slog)
+    fn ask(&mut self, command: &Command, wait: &mut Wait<'_>) -> Result<Reply, ClientError> {
+        self.running.send(command, wait)?;
+        self.reply(wait)
+    }
+
+    /// The next reply. Slogs before it go to the callback.
+    fn reply(&mut self, wait: &mut Wait<'_>) -> Result<Reply, ClientError> {
+        loop {
+            let jam = self.running.receive(wait)?;
+            let noun = Noun::cue_within(&jam, &self.process.cue_limits()).map_err(MessageError::from)?;
+            if let Some(found) = protocol_of(&noun).filter(|found| *found != PROTOCOL) {
+                return Err(ClientError::Protocol { found });
+            }
+            match Reply::from_noun(&noun)? {
+                Reply::Slog { priority, tank } => (self.slog)(Slog { priority, text: tank }),
+                Reply::Flog { cord } => (self.slog)(Slog { priority: 0, text: cord }),
+                reply => return Ok(reply),
+            }
+        }
     }
 }
 
@@ -171,8 +241,8 @@ impl Machine for SerfMachine {
     type Error = ClientError;
 
     fn boot(&mut self, payloads: &[Vec<u8>]) -> Result<(), ClientError> {
-        if self.running.event != 0 {
-            return Err(ClientError::NotNew { event: self.running.event });
+        if self.event != 0 {
+            return Err(ClientError::NotNew { event: self.event });
         }
         let list = payloads.iter().map(|payload| self.cue(payload)).collect::<Result<Vec<_>, _>>()?;
         if list.is_empty() { Ok(()) } else { self.play(1, list) }
@@ -184,11 +254,11 @@ impl Machine for SerfMachine {
     }
 
     fn mug(&mut self) -> u32 {
-        self.running.mug
+        self.mug
     }
 
     fn snapshot(&mut self) -> Result<Vec<u8>, ClientError> {
-        let event = self.running.event;
+        let event = self.event;
         self.ask_live(&Command::Cram { event })?;
         let state = rock::read(&self.process.folder, event)?;
         self.remove_rock(event);
@@ -197,12 +267,17 @@ impl Machine for SerfMachine {
 
     fn restore(&mut self, number: u64, state: &[u8]) -> Result<(), ClientError> {
         rock::write(&self.process.folder, number, state)?;
-        self.running.end();
-        let started = self.process.start(number);
+        let loaded = self.load_rock(number);
         self.remove_rock(number);
-        self.running = started?;
-        let found = self.running.event;
-        if found == number { Ok(()) } else { Err(ClientError::WrongEvent { expected: number, found }) }
+        if loaded.is_err() {
+            // A serf exits if it cannot load a rock, and a replay then tries an earlier state.
+            let _the_next_call_fails = self.restart(0);
+        }
+        loaded
+    }
+
+    fn loaded_event(&self) -> u64 {
+        self.event
     }
 
     fn reclaim(&mut self, how: Reclaim) -> Result<(), ClientError> {
@@ -220,6 +295,7 @@ impl Machine for SerfMachine {
                 "alrm" => FailureKind::Deadline,
                 _ => FailureKind::Crash,
             },
+            ClientError::TimedOut { has_ended: false } => FailureKind::Deadline,
             ClientError::Payload { .. } => FailureKind::Unreadable,
             _ => FailureKind::Lost,
         }
@@ -232,57 +308,10 @@ impl fmt::Debug for SerfMachine {
     }
 }
 
-/// The process of a serf, and its state.
-struct Running {
-    child: Child,
-    /// `None` after the exit command was sent.
-    stdin: Option<ChildStdin>,
-    /// `None` after the exit command was sent.
-    stdout: Option<ChildStdout>,
-    decoder: Decoder,
-    event: u64,
-    mug: u32,
-    limit: u32,
-}
-
-impl Running {
-    /// A noun may take a hundred times the memory of the largest frame. The events that boot a ship can need more than
-    /// the default limit.
-    fn cue_limits(&self) -> CueLimits {
-        let bytes = (self.limit as usize).saturating_mul(100);
-        CueLimits::new(bytes.max(CueLimits::default().memory_bytes_max))
-    }
-
-    /// The next reply. Slogs before it go to `slog`.
-    fn reply(&mut self, slog: &mut dyn FnMut(Slog)) -> Result<Reply, ClientError> {
-        loop {
-            let stdout = self.stdout.as_mut().ok_or(ClientError::Ended)?;
-            let jam = self.decoder.read_frame(stdout)?.ok_or(ClientError::Ended)?;
-            let noun = Noun::cue_within(&jam, &self.cue_limits()).map_err(MessageError::from)?;
-            match Reply::from_noun(&noun)? {
-                Reply::Slog { priority, tank } => slog(Slog { priority, text: tank }),
-                Reply::Flog { cord } => slog(Slog { priority: 0, text: cord }),
-                reply => return Ok(reply),
-            }
-        }
-    }
-
-    /// Asks the process to exit and waits for it. It may have ended already, so a failed write is ignored.
-    fn end(&mut self) {
-        if let Some(mut stdin) = self.stdin.take() {
-            let _sent = write_frame(&mut stdin, &Command::Exit { code: 0 }.to_noun().jam());
-            drop(stdin);
-            // After an error of the stream, the process may wait until the rest of its output is read.
-            self.stdout = None;
-            let _ended = self.child.wait();
-        }
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.end();
-    }
+/// The protocol of a `%ripe`. All versions have its number in the same position, but differ in the rest.
+fn protocol_of(message: &Noun) -> Option<u64> {
+    let [tag, versions, _] = message.as_tuple()?;
+    versions.as_pair().filter(|_| tag.is_cord("ripe"))?.0.as_u64()
 }
 
 fn unexpected(asked: &'static str, reply: &Reply) -> ClientError {
@@ -362,4 +391,26 @@ pub enum ClientError {
     /// A rock cannot be written or read.
     #[error(transparent)]
     Rock(#[from] RockError),
+    /// The process of a [watched](SerfMachine::start_watched) serf ended.
+    #[error(
+        "the serf's process ended without a reply ({status}): its messages on standard error may say why"
+    )]
+    Exited {
+        /// Its exit code or signal.
+        status: ExitStatus,
+    },
+    /// The watch returned [`Watch::Deadline`] before the serf replied.
+    #[error("the serf exceeded its time limit{}", if *has_ended { ", and was ended" } else { "" })]
+    TimedOut {
+        /// Whether the process has ended. Otherwise it keeps the state before the event.
+        has_ended: bool,
+    },
+    /// The watch returned [`Watch::Interrupt`], and the serf had to be ended.
+    #[error("the serf was interrupted, and ended without a reply")]
+    Interrupted,
 }
+
+/// Vere's flag `u3o_hashless`. Without it, a serf hashes the code of each core that it calls, and the boot of Arvo stalls.
+const HASHLESS: &str = "128";
+/// The limit of each of the serf's two memoization caches.
+const CACHE_ENTRIES: &str = "50000";

@@ -11,10 +11,12 @@
 //!
 //! Only frames may be written to the pipes between the processes. Other text goes to standard error.
 
+pub(crate) mod cleanup;
 mod client;
 pub mod mars;
 mod message;
 pub mod newt;
+mod running;
 pub mod serf;
 mod server;
 

@@ -59,6 +59,12 @@ pub trait Machine {
     /// The machine's error, if it refuses the bytes. Its state is then not used.
     fn restore(&mut self, number: u64, state: &[u8]) -> Result<(), Self::Error>;
 
+    /// The last event of a state that the machine has loaded by itself, as a serf does from a snapshot in its directory.
+    /// A replay of a chopped pier can start from that state. The default implementation returns 0, for no state.
+    fn loaded_event(&self) -> u64 {
+        0
+    }
+
     /// Undoes the last [`poke`](Self::poke) and returns `true`, or returns `false` if the machine cannot undo an event.
     /// The default implementation returns `false`.
     ///

@@ -273,7 +273,7 @@ pub enum PlayError<M: std::error::Error + 'static> {
     /// The log starts too late: it does not have the next event after the state to start from. No later state was
     /// found.
     #[error(
-        "the replay needs event {}, but the log starts with event {first}: add a rock of event {} or later to .urb/roc",
+        "the replay needs event {}, but the log starts with event {first}: add a rock of event {} or later to .urb/roc, or start from an epoch's snapshot with Vere 3.x (`--serf`)",
         number.saturating_add(1), first.saturating_sub(1)
     )]
     NoStart {

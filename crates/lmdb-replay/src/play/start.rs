@@ -2,6 +2,7 @@
 
 use std::error::Error;
 
+use samestep_lmdb_log::LogError;
 use samestep_noun::CueLimits;
 
 use crate::machine::Machine;
@@ -15,12 +16,12 @@ use crate::vere::{Pier, StoredEvent};
 #[non_exhaustive]
 pub enum Start {
     /// The latest state at or before the target: a snapshot in the store or a rock of the pier. If there is none, the
-    /// first event.
+    /// replay starts as with [`Self::First`].
     ///
-    /// If a rock is corrupt or belongs to another ship, the observer is notified and the next state is tried. Vere's
-    /// own snapshots are images of its memory and cannot be used.
+    /// If a rock is corrupt or belongs to another ship, the observer is notified and the next state is tried.
     Nearest,
-    /// The first event, even if there are later states. The replay goes through all epochs.
+    /// The first event, even if there are later states. The replay goes through all epochs. If the pier is chopped, the
+    /// replay starts from the state that the machine has [loaded](Machine::loaded_event).
     First,
     /// The rock (saved kernel) with the state after this event. If the rock cannot be used, the replay fails.
     Rock(u64),
@@ -37,7 +38,7 @@ pub(super) fn find_start<M: Machine>(
 ) -> Result<(Replay<M>, String), PlayError<M::Error>> {
     let mugs = options.mugs;
     let number = match options.start {
-        Start::First => return Ok((Replay::new(machine), "the first event".to_owned())),
+        Start::First => return earliest(pier, machine, target, mugs, observer),
         Start::Rock(number) => number,
         Start::Nearest => {
             if let Some(store) = store {
@@ -71,17 +72,19 @@ fn nearest<M: Machine>(
     mugs: MugCheck,
     observer: &mut (impl Observer + ?Sized),
 ) -> Result<(Replay<M>, String), PlayError<M::Error>> {
+    let useful = loaded_start(pier, &machine, target).unwrap_or(0)..=target;
     let mut snapshot = None;
     if let Some(store) = store {
         let loaded = store.load(target)?;
         for error in &loaded.damaged {
             observer.notice(&Notice::StartSkipped { what: "a snapshot".to_owned(), error });
         }
-        snapshot = loaded.snapshot;
+        snapshot = loaded.snapshot.filter(|snapshot| useful.contains(&snapshot.number));
     }
     let rocks = rock::list(pier.root());
     let rocks = rocks.map_err(|source| PlayError::Io { path: rock::path(pier.root(), 0), source })?;
-    let mut rocks: Vec<u64> = rocks.into_iter().map(|(number, _)| number).filter(|n| *n <= target).collect();
+    let mut rocks: Vec<u64> =
+        rocks.into_iter().map(|(number, _)| number).filter(|n| useful.contains(n)).collect();
     loop {
         let own = snapshot.take_if(|snapshot| rocks.last().is_none_or(|rock| *rock <= snapshot.number));
         if let Some(own) = own {
@@ -119,7 +122,28 @@ fn nearest<M: Machine>(
             },
         }
     }
-    Ok((Replay::new(machine), "the first event".to_owned()))
+    earliest(pier, machine, target, mugs, observer)
+}
+
+/// Starts with event 1, or from the machine's own state if the pier is chopped.
+fn earliest<M: Machine>(
+    pier: &Pier,
+    mut machine: M,
+    target: u64,
+    mugs: MugCheck,
+    observer: &mut (impl Observer + ?Sized),
+) -> Result<(Replay<M>, String), PlayError<M::Error>> {
+    let Some(number) = loaded_start(pier, &machine, target) else {
+        return Ok((Replay::new(machine), "the first event".to_owned()));
+    };
+    check_mug(pier, "Vere's snapshot", number, machine.mug(), mugs, observer)?;
+    Ok((Replay::standing_at(machine, number), format!("Vere's snapshot of event {number}")))
+}
+
+/// The event of the machine's own state, if the pier is chopped and a replay to `target` can start there.
+fn loaded_start(pier: &Pier, machine: &impl Machine, target: u64) -> Option<u64> {
+    let number = Some(machine.loaded_event()).filter(|number| (1..=target).contains(number))?;
+    matches!(pier.log().ok()?.reader(1.into()), Err(LogError::BeforeFirst { .. })).then_some(number)
 }
 
 /// Fails if the mug of the kernel in a rock differs from the one in the log for the same event.

@@ -15,7 +15,7 @@ mod pier;
 mod ranges;
 mod ship_name;
 mod snapshot_event;
-mod start_points;
+pub(crate) mod start_points;
 mod survey;
 mod text;
 mod verify;

@@ -21,5 +21,7 @@ mod piers;
 mod play;
 mod salvage;
 #[cfg(target_os = "linux")]
+mod serf;
+#[cfg(target_os = "linux")]
 mod signals;
 mod verify;

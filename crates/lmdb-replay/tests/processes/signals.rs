@@ -21,14 +21,18 @@ fn user_ticks(child: &Child) -> u64 {
     stat.rsplit_once(')').unwrap().1.split_whitespace().nth(11).unwrap().parse().unwrap()
 }
 
-/// A kernel that accepts atoms and loops endlessly on cells: `[battery sample kernel]`. The battery is
-/// `[6 [3 0 6] [9 2 0 1] [[1 0] 0 7]]`.
-fn looping() -> Vec<Logged> {
-    let arm: Noun = "[[1 6 [3 0 6] [9 2 0 1] [1 0] 0 7] [1 0] 0 1]".parse().unwrap();
+/// A kernel that loops endlessly if the data of a card is a cell: `[battery sample kernel]`. The battery is
+/// `[6 [3 0 55] [9 2 0 1] [[1 0] 0 7]]`.
+pub(crate) fn looping() -> Vec<Logged> {
+    let arm: Noun = "[[1 6 [3 0 55] [9 2 0 1] [1 0] 0 7] [1 0] 0 1]".parse().unwrap();
     let kernel = Noun::from(((0, 0, 0, arm), 0));
     let boot = Noun::from((1, 0, 0, kernel));
     let log = |number: u64, noun: Noun| Logged { number, mug: 0, jam: noun.jam() };
-    vec![log(1, boot), log(2, 0.into()), log(3, 7.into()), log(4, Noun::from((1, 2))), log(5, 7.into())]
+    let mut events = vec![log(1, boot), log(2, 0.into())];
+    for data in [7.into(), Noun::from((1, 2)), 7.into()] {
+        kernel::append(&mut events, ("test", data));
+    }
+    events
 }
 
 /// An interrupt or a deadline inside an endless event saves the state before it, and reports that.
@@ -61,6 +65,7 @@ fn an_interrupt_saves_the_state() {
         assert_eq!(saved(), Some(3));
     }
     let start = ["play", "--state", text(&state), "--timeout", "1", text(&pier)];
+    check(&["verify", "--replay", "--timeout", "0", text(&pier)], 4, "has no jets");
     check(&start, 4, "event 4 failed: the formula exceeded its time limit");
     check(
         &["play", "--fuel", "100000", text(&pier)],

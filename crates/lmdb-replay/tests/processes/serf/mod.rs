@@ -1,0 +1,184 @@
+//! Runs `play`, `verify --replay` and `rock save` with `--serf`.
+
+mod vere;
+
+use std::fs;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use samestep_lmdb_replay::ipc::newt::encode;
+use samestep_noun::Noun;
+use samestep_test_support::wait_until;
+
+use crate::kernel::{self, Logged};
+use crate::model::{command, tree};
+use crate::signals::looping;
+
+const COMMANDS: [&str; 3] = ["play", "verify --replay", "rock save --to rock"];
+
+/// A working directory with `pier`, the script `serf`, and `tmp` for temporary files.
+struct Ship(tempfile::TempDir);
+
+impl Ship {
+    fn new(serf: &str, events: &[Logged], rolls: &[u64]) -> Self {
+        let ship = Self(tempfile::tempdir().unwrap());
+        drop(kernel::write(&ship.path("pier"), events, rolls));
+        fs::create_dir(ship.path("tmp")).unwrap();
+        // If this process wrote the script, a concurrent fork could keep it open for writing, and `exec` would fail.
+        let write = r#"printf '#!/bin/sh\n%s\n' "$1" >"$0" && chmod +x "$0""#;
+        assert!(
+            Command::new("sh")
+                .args(["-c", write])
+                .arg(ship.path("serf"))
+                .arg(serf)
+                .status()
+                .unwrap()
+                .success()
+        );
+        ship
+    }
+
+    /// The pier has only the epoch that follows event 20.
+    fn chopped(serf: &str, events: &[Logged]) -> Self {
+        let ship = Self::new(serf, events, &[20]);
+        ship.check("rock save -n 20 --to rock", 0, "");
+        vere::write_snapshot(&ship.path("pier/.urb/log/0i20"), 20, &fs::read(ship.path("rock")).unwrap());
+        fs::remove_dir_all(ship.path("pier/.urb/log/0i0")).unwrap();
+        ship
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn put_rock(&self, event: u64) {
+        fs::create_dir_all(self.path("pier/.urb/roc")).unwrap();
+        fs::rename(self.path("rock"), self.path(&format!("pier/.urb/roc/{event}.jam"))).unwrap();
+    }
+
+    fn spawn(&self, line: &str) -> Child {
+        let mut command = command(&line.split(' ').collect::<Vec<_>>());
+        command.arg("pier").current_dir(self.0.path()).env("TMPDIR", self.path("tmp")).process_group(0);
+        command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+    }
+
+    /// Each process of the command inherits its standard error, so this returns only when none is left.
+    fn finish(&self, child: Child, code: Option<i32>, expected: &str) {
+        let output = child.wait_with_output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.code() == code && text.contains(expected), "{}: {text}", output.status);
+        assert_eq!(fs::read_dir(self.path("tmp")).unwrap().count(), 0);
+    }
+
+    fn check(&self, line: &str, code: i32, expected: &str) {
+        let before = tree(&self.path("pier"));
+        self.finish(self.spawn(line), Some(code), expected);
+        assert_eq!(tree(&self.path("pier")), before);
+    }
+
+    /// Signals the command's process group, as a terminal does, once the serf has created the file `busy`.
+    fn check_signal(&self, line: &str, signal: Signal, code: Option<i32>, expected: &str) {
+        let child = self.spawn(line);
+        wait_until("the serf is busy", || self.path("busy").exists());
+        kill_process_group(Pid::from_child(&child), signal).unwrap();
+        self.finish(child, code, expected);
+        fs::remove_file(self.path("busy")).unwrap();
+    }
+}
+
+/// A shell command that prints a frame.
+fn say(noun: &str) -> String {
+    let frame = encode(&noun.parse::<Noun>().unwrap().jam()).unwrap();
+    format!("printf '{}'", frame.iter().fold(String::new(), |text, byte| format!("{text}\\{byte:03o}")))
+}
+
+#[test]
+fn a_whole_pier_replays_and_resumes() {
+    let ship = Ship::new(&vere::script(), &kernel::events(), &[]);
+    ship.check("play --serf ./serf", 0, "38 mugs agree");
+    ship.check("play --serf ./serf --state state -n 30", 0, "event 30");
+    ship.check("play --serf ./serf --state state", 0, "15 applied: 15 mugs agree");
+    ship.check("rock save --serf ./serf -n 40 --to rock", 0, "event 40");
+    ship.put_rock(40);
+    ship.check("play --serf ./serf", 0, " 5 applied: 5 mugs agree");
+    fs::write(ship.path("pier/.urb/roc/40.jam"), "corrupt").unwrap();
+    ship.check("play --serf ./serf", 0, "38 mugs agree");
+}
+
+#[test]
+fn a_chopped_pier_starts_from_its_oldest_snapshot() {
+    let ship = Ship::chopped(&vere::script(), &kernel::events());
+    ship.check("verify --replay", 1, "not verified");
+    ship.check("verify --replay --json", 1, r#""is_sound": false"#);
+    ship.check("verify --replay --serf ./serf", 0, "sound");
+    ship.check("play --serf ./serf -n 10", 1, "the log starts with event 21");
+    ship.check("play --serf ./serf --state state -n 30", 0, "from Vere's snapshot of event 20");
+    ship.check("play --serf ./serf --state state", 0, "15 mugs agree");
+    ship.check("play --serf ./serf --state state --full", 0, "25 mugs agree");
+    // A rock from before the chop leads nowhere.
+    ship.put_rock(10);
+    ship.check("play --serf ./serf", 0, "25 mugs agree");
+}
+
+#[test]
+fn a_later_rock_hides_no_corrupt_event() {
+    let serf = vere::script();
+    let mut events = kernel::events();
+    events[29].mug ^= 1;
+    let ship = Ship::chopped(&serf, &events);
+    ship.put_rock(20);
+    let sound = Ship::new(&serf, &kernel::events(), &[]);
+    sound.check("rock save -n 40 --to rock", 0, "");
+    fs::copy(sound.path("rock"), ship.path("rock")).unwrap();
+    ship.put_rock(40);
+    ship.check("verify --replay", 2, "after event 30 has mug");
+    fs::remove_file(ship.path("pier/.urb/roc/20.jam")).unwrap();
+    ship.check("verify --replay --serf ./serf", 2, "after event 30 has mug");
+}
+
+#[test]
+fn the_error_names_the_defect_of_a_serf() {
+    let dies = format!("{}; head -c 1 >/dev/null; kill -s KILL $$", say("[%ripe [1 139 4] 0 0]"));
+    let cases = [
+        ("", "./missing", 1, "cannot be started"),
+        ("exit 7", "./serf", 4, "exit status: 7"),
+        (&dies, "./serf", 4, "SIGKILL"),
+        ("echo usage", "./serf", 4, "prints text into the stream"),
+        (&say("[%ripe [2 [%zuse 409] 0] [0 0] 0 0]"), "./serf", 1, "speaks protocol 2"),
+        ("exec sleep 86400", "./serf --timeout 0", 4, "exceeded its time limit"),
+    ];
+    for (script, serf, code, expected) in cases {
+        let ship = Ship::new(script, &kernel::events(), &[]);
+        for command in COMMANDS {
+            ship.check(&format!("{command} --serf {serf}"), code, expected);
+        }
+    }
+}
+
+#[test]
+fn options_without_effect_are_refused() {
+    let ship = Ship::new("", &kernel::events(), &[]);
+    for line in ["verify", "verify --quick", "play --fuel 1", "play --gc"] {
+        ship.check(&format!("{line} --serf ./serf"), 1, "Usage");
+    }
+}
+
+#[test]
+fn an_endless_event_can_be_stopped() {
+    let ship = Ship::new(&vere::script(), &looping(), &[]);
+    for command in COMMANDS {
+        ship.check_signal(&format!("{command} --serf ./serf"), Signal::INT, Some(4), "stopped after event 3");
+    }
+    assert!(!ship.path("rock").exists());
+    ship.check_signal("play --serf ./serf --state state", Signal::TERM, Some(4), "event 3 is saved");
+    ship.check("verify --replay --serf ./serf --timeout 1", 4, "exceeded its time limit");
+}
+
+#[test]
+fn a_serf_that_ignores_signals_is_killed_with_its_children() {
+    let ship = Ship::new("trap '' INT TERM; sleep 86400 & touch busy; wait", &kernel::events(), &[]);
+    ship.check_signal("play --serf ./serf", Signal::INT, Some(4), "was interrupted");
+    ship.check_signal("play --serf ./serf", Signal::KILL, None, "");
+}
