@@ -243,6 +243,9 @@ pub enum CommitPolicy {
     /// Before a sync starts, other threads that are ready to append get to run, until `max_bytes` are buffered or no
     /// other thread appends.
     ///
+    /// This can help only while cores are free. On a busy machine, each yield gives away a whole time slice, and the rate
+    /// of appends can fall to a third of that under [`Self::StrictSync`].
+    ///
     /// [`AsyncWal`](crate::AsyncWal) has one writer, and treats this policy like [`Self::StrictSync`].
     Group {
         /// The number of buffered bytes at which the sync starts. Range: 0 to 64 MiB. Later appends wait for the next
