@@ -84,11 +84,16 @@ impl Files {
     /// Indented lines with the files and the roles. A variable or a parent directory may have chosen the files.
     pub(crate) fn overview(&self, project: &Project) -> Vec<String> {
         let files = format!("files: {}", texts(&self.selection.files).join(", "));
+        [files].into_iter().chain(project.overview()).map(|line| format!("  {line}")).collect()
+    }
+
+    /// Prints the age of each image. No search builds one, so it may lack the latest code.
+    pub(crate) fn print_images(project: &Project) {
         let images = project.images().into_iter().map(|(name, (id, created))| {
             let age = created.and_then(age).map(|age| format!(", built {age} ago"));
             format!("image: {name} is {id}{}", age.unwrap_or_default())
         });
-        [files].into_iter().chain(project.overview()).chain(images).map(|line| format!("  {line}")).collect()
+        images.for_each(|line| note(&format!("  {line}")));
     }
 
     /// The options of `docker compose` that select the project, each after a space.

@@ -56,6 +56,7 @@ fn search(
     note(&format!("{}: searching for {length}, with --seed {master_seed}", project.name()));
     let narration = Narration::new(args.verbose);
     files.overview(&project).into_iter().for_each(|line| narration.add(line));
+    Files::print_images(&project);
     if !samestep_guest::tracks_dirty_pages() {
         narration.add(
 "  note: large mapped files slow this search, because userfaultfd is denied or Linux is older than 6.7".to_owned(),

@@ -14,6 +14,7 @@ pub(crate) fn run(args: &UpArgs) -> Result<u8> {
     let project = files.load()?;
     note(&format!("{}: one run without faults", project.name()));
     files.overview(&project).iter().for_each(|line| note(line));
+    Files::print_images(&project);
     let output = files.output(&project, files.default_output())?;
     let (verdict, run) = up(&output, log_printer(), &|test| project.define(test));
     let result = match verdict {
