@@ -1,11 +1,17 @@
 # A search as an indexed Job, with one shard per pod, and a Job that merges. Neither needs a privilege.
 #
-# Build the image with cli/Dockerfile. Run `save-images`, and copy the project without its sim-failures/ to the volume, which
-# all pods must be able to write (ReadWriteMany). The results appear there, so a copy of the volume has all that a replay needs.
+# Build the image with cli/Dockerfile. All pods must be able to write to the volume (ReadWriteMany). Each night, run
+# `save-images`, and replace two directories of the volume: `samestep-inputs`, and `project` with a copy of the project without
+# its sim-failures/. The results appear in `project`, so a copy of the volume has all that a replay needs.
 #
+# A finished Job remains, and `apply` would not start it again. So begin by deleting both:
+#
+#   kubectl delete -f kubernetes.yaml --ignore-not-found --cascade=foreground
 #   kubectl apply -f kubernetes.yaml -l step=search
 #   kubectl wait job/search --for=jsonpath='{.status.conditions[0].status}'=True --timeout=2h
 #   kubectl apply -f kubernetes.yaml -l step=merge
+#   kubectl wait job/merge --for=jsonpath='{.status.conditions[0].status}'=True --timeout=10m
+#   kubectl logs job/merge
 apiVersion: batch/v1
 kind: Job
 metadata: {name: search, labels: {step: search}}
@@ -34,14 +40,19 @@ spec:
               number=$((JOB_COMPLETION_INDEX + 1))
               # Each shard adds lines to its regression file, so it needs a checkout of its own.
               cd "$(mktemp -d)"
-              find /project -mindepth 1 -maxdepth 1 ! -name sim-failures ! -name lost+found -exec cp -R -t . {} +
+              ln -s /night/samestep-inputs .
+              mkdir project
+              cd project
+              find /night/project -mindepth 1 -maxdepth 1 ! -name sim-failures -exec cp -R -t . {} +
+              COMPOSE_FILE=$(cat ../samestep-inputs/compose-files)
+              export COMPOSE_FILE
               # With `exec`, an evicted pod keeps its finds.
-              exec samestep test -f compose.yaml -f images.yaml --time "$TIME" --shard "$number/$SHARDS" \
-                --output /project/sim-failures --report "/project/sim-failures/shard-$number.json"
+              exec samestep test --time "$TIME" --shard "$number/$SHARDS" \
+                --output /night/project/sim-failures --report "/night/project/sim-failures/shard-$number.json"
           resources:
             limits: {cpu: "4", memory: 8Gi}
-          volumeMounts: [{name: project, mountPath: /project}]
-      volumes: [{name: project, persistentVolumeClaim: {claimName: search}}]
+          volumeMounts: [{name: night, mountPath: /night}]
+      volumes: [{name: night, persistentVolumeClaim: {claimName: search}}]
 ---
 apiVersion: batch/v1
 kind: Job
@@ -56,6 +67,13 @@ spec:
         - name: merge
           image: registry.example/samestep:latest
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
-          command: [sh, -c, "samestep merge sim-failures/shard-*.json --strict --report sim-failures/index.html"]
-          volumeMounts: [{name: project, mountPath: /project}]
-      volumes: [{name: project, persistentVolumeClaim: {claimName: search}}]
+          workingDir: /night/project
+          command:
+            - sh
+            - -uc
+            - |
+              # Each report counts once, so an old one cannot stand in for a shard that never started.
+              trap 'for report in sim-failures/shard-*.json; do mv "$report" "$report.merged"; done' EXIT
+              samestep merge sim-failures/shard-*.json --strict --report sim-failures/index.html
+          volumeMounts: [{name: night, mountPath: /night}]
+      volumes: [{name: night, persistentVolumeClaim: {claimName: search}}]
