@@ -16,7 +16,7 @@ pub(super) fn is_closing_after_suite(line: &str) -> bool {
 }
 
 /// Whether the line only counts tests, as in "1 failed, 3 passed in 0.2s".
-fn is_tally(line: &str) -> bool {
+pub(super) fn is_tally(line: &str) -> bool {
     let words = || line.split(|it: char| !it.is_alphanumeric()).filter(|word| !word.is_empty());
     let is_number = |word: &str| word.starts_with(char::is_numeric);
     words().any(is_number)
@@ -50,6 +50,11 @@ const STARTS: &[&str] = &[
     // Cargo
     "test result: ",
     "error: test failed",
+    // prove
+    "# Looks like you failed",
+    "Result: FAIL",
+    // A shell with `set -x`
+    "+ exit ",
     // Yarn
     "error Command failed with exit code",
     "info Visit https://yarnpkg.com",

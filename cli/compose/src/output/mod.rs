@@ -82,7 +82,15 @@ impl OutputReader for Output {
             exit.complaints.extend(error_line(&later.text()).map(|words| complaint(Some(words))));
         } else if exit.has_closing_words || is_usual(&words) {
             exit.complaints.push(self.error_above(usual));
+        } else if let Some(error) =
+            self.declared_error(&words).filter(|line| !self.is_server && !is_usual(line))
+        {
+            // Either line can be the one that distinguishes two bugs.
+            exit.complaints.push(complaint(Some(format!("{error}; {words}"))));
         }
+        let has_error = exit.complaints.iter().any(|it| !it.is_nameless);
+        exit.has_closing_words |=
+            has_error && usual.last_words.iter().any(|last| shape(last) == shape(&words));
     }
 
     fn take_usual(&mut self) -> UsualOutput {
@@ -123,6 +131,22 @@ impl Output {
         }
     }
 
+    /// A line that calls itself an error, just beside the last `words`, which do not. These can be from a cleanup or a retry.
+    fn declared_error(&self, words: &str) -> Option<String> {
+        let since = self.tails[0].written_at().max(self.tails[1].written_at()).saturating_sub(MOMENT);
+        let find = |tail: &Tail| {
+            let recent = tail.filtered(|time, line| time >= since && !is_closing(line));
+            let text = recent.text();
+            let lines: Vec<&str> = text.lines().rev().take(CLEANUP_LINES_MAX + 1).collect();
+            // The exit of a program flushes old lines of its other stream too, such as errors before a retry.
+            let is_error =
+                |line: &&&str| line.starts_with("FAIL") || (declares_error(line) && lines.contains(&words));
+            lines.iter().find(is_error).map(ToString::to_string)
+        };
+        let is_declared = words.is_empty() || declares_error(words) || words.contains("panic");
+        self.tails.iter().rev().find_map(find).filter(|_| !is_declared)
+    }
+
     /// The error of a program whose last message is one that it also prints when it passes.
     ///
     /// A usual line with other numbers may itself be the error, as in "wrote 40, read 38". Only a recent line replaces it,
@@ -148,6 +172,11 @@ fn complaint(words: Option<String>) -> Complaint {
     Complaint { words, ..Complaint::default() }
 }
 
+fn declares_error(line: &str) -> bool {
+    let label = line.split([':', ' ']).next().unwrap_or_default().trim_matches(['[', ']']).to_lowercase();
+    ["fail", "failed", "fatal", "error", "exception"].iter().any(|word| label.ends_with(word))
+}
+
 fn last_error(tails: &[Tail; 2]) -> Option<String> {
     cause_on_standard_output(tails).or_else(|| tails.iter().rev().find_map(|tail| error_line(&tail.text())))
 }
@@ -168,5 +197,8 @@ fn shape(line: &str) -> String {
 }
 
 const STALE_TIME: Duration = Duration::from_secs(1);
+/// Less than the usual delay of a retry.
+const MOMENT: Duration = Duration::from_millis(50);
+const CLEANUP_LINES_MAX: usize = 3;
 const LINE_BYTES_MAX: usize = 1000;
 const SHAPES_MAX: usize = 4096;

@@ -1,9 +1,11 @@
-//! Finds the failed tests in the output of pytest, unittest, `go test`, `cargo test`, `node --test`, Jest, Vitest and
-//! Mocha.
+//! Finds the failed tests in the output of pytest, unittest, `go test`, `cargo test`, `node --test`, Jest, Vitest,
+//! Mocha, prove, and runners that print TAP, such as Bats.
 //!
 //! The last line of a suite is the same for each of its bugs. The output can be long, so this reads it line by line.
 
 use samestep_sim::command::Complaint;
+
+use super::closing::is_tally;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct FailedTest {
@@ -30,6 +32,10 @@ pub(super) struct Suite {
     /// The error in each section of pytest, by its heading. Its summary has only as much of it as fits a line.
     sections: Vec<(String, String)>,
     follows_error: bool,
+    /// The words `FAILED` and `ERROR`, once pytest has listed such a test. Its option `-r` can leave those lists out.
+    listed: [bool; 2],
+    /// Whether a plan of TAP, such as `1..3`, was printed. It can precede the tests.
+    has_plan: bool,
     /// Number of lines in which a runner has summed up its tests. Other programs print lines like those of a test.
     pub(super) summaries: usize,
 }
@@ -91,6 +97,17 @@ impl Suite {
             error.trim().clone_into(kept);
         }
         self.follows_error = error.is_some();
+        self.has_plan |= line.strip_prefix("1..").is_some_and(|count| count.parse::<u32>().is_ok());
+        self.summaries +=
+            usize::from(self.has_plan && ["ok ", "not ok ", "1.."].iter().any(|it| line.starts_with(it)));
+        if is_tally(line) && is_summary(line) {
+            let listed = std::mem::take(&mut self.listed);
+            for (heading, reason) in std::mem::take(&mut self.sections) {
+                if !reason.is_empty() && !listed[usize::from(heading.starts_with("ERROR "))] {
+                    self.add_test(FailedTest { reason, ..FailedTest::named(&heading) }, None);
+                }
+            }
+        }
     }
 
     /// Removes the section of this test of pytest.
@@ -157,6 +174,8 @@ impl Suite {
             return;
         }
         if let Some((name, reason, awaited)) = beginning(line) {
+            self.listed[0] |= line.starts_with("FAILED ");
+            self.listed[1] |= line.starts_with("ERROR ");
             let is_shared = line.starts_with(" FAIL  ") && matches!(self.awaited, Some(Reason::Next));
             self.sharers = if is_shared { self.sharers + 1 } else { 0 };
             let test = if matches!(awaited, Some(Reason::Go)) {
@@ -167,7 +186,7 @@ impl Suite {
             };
             return self.add_test(test, awaited);
         }
-        self.summaries += usize::from(!self.tests.is_empty() && is_summary(line));
+        self.summaries += usize::from((!self.tests.is_empty() && is_summary(line)) || line == "Result: FAIL");
         let of_go = go_message(line).map(|_| line);
         let reason = match self.awaited {
             _ if text.starts_with("=== ") => {
@@ -258,7 +277,16 @@ fn beginning(line: &str) -> Option<(&str, &str, Option<Reason>)> {
         "test" => (rest.strip_suffix(" ... FAILED")?, "", None),
         "----" => (rest.strip_suffix(" stdout ----")?, "", Some(Reason::Panic)),
         "not" if !rest.contains(" # TODO") => {
-            (rest.strip_prefix("ok ")?.split_once(" - ")?.1, "", Some(Reason::Tap))
+            let name = rest.strip_prefix("ok ")?.split_once(' ')?.1;
+            (name.strip_prefix("- ").unwrap_or(name), "", Some(Reason::Tap))
+        }
+        "#" => (rest.strip_prefix("  Failed test ")?.trim_matches('\''), "", None),
+        _ if first.starts_with('⎯')
+            && ["Unhandled Rejection ", "Unhandled Error ", "Uncaught Exception "]
+                .iter()
+                .any(|it| rest.starts_with(it)) =>
+        {
+            ("outside of a test", "", Some(Reason::Next))
         }
         "●" if line.starts_with("  ●") && rest != "Console" => (rest, "", Some(Reason::Next)),
         "FAIL" if line.starts_with(" FAIL  ") => (rest.trim_start(), "", Some(Reason::Next)),
@@ -277,9 +305,18 @@ fn is_summary(line: &str) -> bool {
         && (line.contains(" failed") || line.contains(" error"));
     of_pytest
         || line == "FAIL"
-        || ["FAIL\t", "FAILED (", "test result: FAILED", "# fail ", "ℹ fail ", "Tests:  ", "⎯"]
-            .iter()
-            .any(|start| line.starts_with(start))
+        || [
+            "FAIL\t",
+            "FAILED (",
+            "test result: FAILED",
+            "# fail ",
+            "ℹ fail ",
+            "Tests:  ",
+            "⎯",
+            "# Looks like you ",
+        ]
+        .iter()
+        .any(|start| line.starts_with(start))
 }
 
 fn is_type_name(text: &str) -> bool {

@@ -8,7 +8,20 @@ use super::Output;
 
 #[test]
 fn each_failed_test_has_its_name_and_its_reason() {
-    let cases: [(&str, &[&str]); 11] = [
+    let cases: [(&str, &[&str]); 15] = [
+        (
+            "__ a __\nE   KeyError: 7\nt.py:3: KeyError\nSKIPPED [1] t.py:9: no\n= 1 failed, 1 skipped in 1s =\n",
+            &["a - KeyError: 7"],
+        ),
+        ("1..3\nnot ok 1 keeps a\n# (in test file s.bats, line 1)\nnot ok 2 b\nok 3 c\n", &["keeps a", "b"]),
+        (
+            "#   Failed test 'a'\n# Looks like you failed 1 test of 2.\nTest Summary Report\nResult: FAIL\n",
+            &["a"],
+        ),
+        (
+            "⎯⎯ Unhandled Errors ⎯⎯\nVitest caught 1\n⎯⎯ Unhandled Rejection ⎯⎯\nError: lost\n⎯⎯⎯⎯\n",
+            &["outside of a test - Error: lost"],
+        ),
         (
             "__ T.a __\nE   KeyError: 7\nE   more\nFAILED t.py::T::a\n1 failed in 1s\n",
             &["t.py::T::a - KeyError: 7"],
@@ -43,7 +56,7 @@ fn each_failed_test_has_its_name_and_its_reason() {
             &["a - lost"],
         ),
         ("\u{1b}[31m✖ a (1.5ms)\u{1b}[0m\nℹ fail 1\n✖ a (1.5ms)\n  Error: lost\n", &["a - Error: lost"]),
-        ("ERROR main.py:7 - refused\nan order is lost\n", &[]),
+        ("ERROR main.py:7 - refused\nan order is lost\n", &["ERROR main.py:7 - refused; an order is lost"]),
     ];
     for (output, expected) in cases {
         assert_eq!(errors(&explain(&[(0, false, output)], "")), expected);
@@ -87,7 +100,12 @@ fn the_runners_of_javascript_have_one_error_per_test() {
 #[test]
 fn a_line_of_a_passing_run_names_no_cause() {
     let passing = "    a.go:3: connected\nwrote 40, read 40\ncleaning up\n";
-    let cases: [(&[Write], &str); 7] = [
+    let cases: [(&[Write], &str); 9] = [
+        (&[(0, true, "ERROR: it is lost\nkeeping the logs\n")], "ERROR: it is lost; keeping the logs"),
+        (
+            &[(0, true, "curl: refused\n"), (0, false, "FAIL: it is lost\n")],
+            "FAIL: it is lost; curl: refused",
+        ),
         (&[(0, false, "it is lost\n"), (5, false, "cleaning up\n")], "it is lost"),
         (&[(0, false, "it is lost\nwrote 7, read 6\n"), (0, true, "cleaning up")], "it is lost"),
         (&[(0, true, "refused\n"), (5, true, "wrote 7, read 6\n")], "wrote 7, read 6 (nameless)"),
@@ -109,6 +127,13 @@ fn a_line_of_a_passing_run_names_no_cause() {
     for (writes, expected) in cases {
         assert_eq!(errors(&explain(writes, passing)), [expected], "{writes:?}");
     }
+}
+
+#[test]
+fn a_usual_last_line_with_other_numbers_is_a_closing_line_after_an_error() {
+    let exits = ["it is lost\nstopped 7 workers\n", "stopped 7 workers\n"]
+        .map(|text| explain(&[(0, false, text)], "stopped 9 workers"));
+    assert_eq!(exits.map(|exit| exit.has_closing_words), [true, false]);
 }
 
 #[test]
