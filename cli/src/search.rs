@@ -90,7 +90,7 @@ fn search(
         let mut report = named.clone();
         let shard = report.shard.get_or_insert_default();
         shard.regressions = files.regressions().display().to_string();
-        merge::digests::add(&mut digests.borrow_mut(), &project, &findings.tally.files);
+        merge::digests::add(&mut digests.borrow_mut(), &project, &findings);
         shard.files.clone_from(&digests.borrow());
         shard.search = (findings.runs > 0 && findings.configuration != 0)
             .then(|| search_id(&project, &findings, args.seed.or(args.time.is_none().then_some(0))));

@@ -6,14 +6,29 @@ use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use samestep_compose::Project;
+use samestep_sim::command::Findings;
 
 use super::Input;
 
-/// Adds the digests of the new files among the machine's `paths`, by their names in the services.
-pub(crate) fn add(digests: &mut BTreeMap<String, u32>, project: &Project, paths: &BTreeSet<String>) {
+/// Adds the digests of the files that are new in `findings`, by their names in the services.
+pub(crate) fn add(digests: &mut BTreeMap<String, u32>, project: &Project, findings: &Findings) {
+    if digests.is_empty() && findings.configuration != 0 {
+        add_paths(digests, project, &findings.files_without_faults);
+        // A checkout can also lack a file, such as a new test.
+        let names = crc32fast::hash(format!("{:?}", digests.keys()).as_bytes());
+        digests.insert("the project: the same run has read other files".to_owned(), names);
+    }
+    add_paths(digests, project, &findings.tally.files);
+}
+
+fn add_paths(digests: &mut BTreeMap<String, u32>, project: &Project, paths: &BTreeSet<String>) {
     let mounts = project.mounts();
     // Python's bytecode has the time of its checkout.
-    for path in paths.iter().map(Path::new).filter(|path| path.iter().all(|part| part != "__pycache__")) {
+    for path in paths
+        .iter()
+        .map(Path::new)
+        .filter(|path| path.is_file() && path.iter().all(|part| part != "__pycache__"))
+    {
         let found =
             mounts.iter().find_map(|(target, source)| Some((target, path.strip_prefix(source).ok()?)));
         let Some((target, rest)) = found else { continue };

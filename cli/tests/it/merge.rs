@@ -92,7 +92,7 @@ fn shards_must_have_read_the_same_versions_of_mounted_files() {
     for mode in ["ro", "rw"] {
         let project = require!(Project::new(&format!(
             "services:
-  db: {{command: sh -c 'ls -l /app; mkdir /once || cat /app/again; sync; sleep infinity', volumes: ['./app:/app:{mode}']}}
+  db: {{command: sh -c 'ls -l /app; cat /app/new; mkdir /once || cat /app/again; sync; sleep infinity', volumes: ['./app:/app:{mode}']}}
   c: {{command: /app/main, volumes: ['./app:/app:{mode}']}}
 x-samestep: {{clients: [c], duration: 3s, date: 2031-07-24}}"
         )));
@@ -109,6 +109,9 @@ x-samestep: {{clients: [c], duration: 3s, date: 2031-07-24}}"
             search(2, changed);
             project.expect("merge 1.json 2.json", code, text);
         }
+        project.write("app/new", "");
+        search(2, "");
+        project.expect("merge 1.json 2.json", 3, "has read other files");
     }
 }
 

@@ -172,10 +172,16 @@ impl Search {
             let fails_without_faults = start.failure().is_some();
             let signalled: Vec<_> =
                 start.summary.iter().flat_map(|it| it.evidence.signalled.clone()).collect();
+            let files = std::mem::take(&mut start.report.diagnostics.files);
             let keeper = RefCell::new(Keeper { output, directory, causes: BTreeMap::new() });
             let findings = |report: &CampaignReport, wants_stories: bool| {
                 let findings = keeper.borrow_mut().update(report, wants_stories.then_some(scenario));
-                Findings { fails_without_faults, configuration, ..findings }
+                Findings {
+                    fails_without_faults,
+                    configuration,
+                    files_without_faults: files.clone(),
+                    ..findings
+                }
             };
             let save = &|report: &CampaignReport, wants_stories| save(findings(report, wants_stories));
             let search = |without_faults| {

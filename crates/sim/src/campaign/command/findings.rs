@@ -1,6 +1,6 @@
 //! The results of a search. The files of each cause are written when it is found, and again when it changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde_json::json;
@@ -48,6 +48,8 @@ pub struct Findings {
     pub notes: Vec<Note>,
     /// A hash of the services and their faults, without the date.
     pub configuration: u64,
+    /// As [`Tally::files`], for the run without faults. All shards make that run.
+    pub files_without_faults: BTreeSet<String>,
     /// The counters.
     pub tally: Tally,
 }
@@ -207,6 +209,7 @@ impl Findings {
             properties: report.properties(),
             notes: Vec::new(),
             configuration: 0,
+            files_without_faults: BTreeSet::new(),
             tally: report.tally.clone(),
         }
     }

@@ -151,7 +151,6 @@ impl Campaign<'_> {
     /// That run is the measure of the work. It counts as a run of the search only if it has a failure, known or not.
     fn take_without_faults(&mut self, mut outcome: Outcome) -> ControlFlow<()> {
         self.report.work.baseline = outcome.report.work.take();
-        self.report.tally.add_files(&outcome);
         for (cause, message) in std::mem::take(&mut outcome.report.diagnostics.warnings) {
             self.report.warnings.entry(cause).or_insert(message);
         }

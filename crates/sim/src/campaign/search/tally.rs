@@ -41,13 +41,9 @@ impl Tally {
         }
     }
 
-    pub(super) fn add_files(&mut self, outcome: &Outcome) {
+    pub(super) fn add(&mut self, outcome: &Outcome) {
         let new = outcome.report.diagnostics.files.difference(&self.files);
         self.files.extend(new.filter(|it| std::path::Path::new(it).is_file()).cloned().collect::<Vec<_>>());
-    }
-
-    pub(super) fn add(&mut self, outcome: &Outcome) {
-        self.add_files(outcome);
         let strategy = self.strategies.entry(outcome.strategy.name()).or_default();
         strategy.runs += 1;
         strategy.failed_runs += usize::from(outcome.failure().is_some());
