@@ -58,9 +58,7 @@ fn search(
     files.overview(&project).into_iter().for_each(|line| narration.add(line));
     Files::print_images(&project);
     if !samestep_guest::tracks_dirty_pages() {
-        narration.add(
-"  note: large mapped files slow this search, because userfaultfd is denied or Linux is older than 6.7".to_owned(),
-        );
+        narration.add(SLOW_MAPPINGS.to_owned());
     }
     let search = Search {
         name: project.name().to_owned(),
@@ -119,3 +117,6 @@ fn search_id(project: &Project, findings: &Findings, seed: Option<u64>) -> Strin
         (findings.configuration, findings.known.keys(), project.images(), seed, env!("CARGO_PKG_VERSION"));
     format!("{:08x}", crc32fast::hash(format!("{shared:?}").as_bytes()))
 }
+
+const SLOW_MAPPINGS: &str =
+    "  note: large mapped files slow this search, because userfaultfd is denied or Linux is older than 6.7";

@@ -69,9 +69,9 @@ fn shard() -> impl Strategy<Value = Report> {
         report.notes = notes.into_iter().map(|(kind, number)| kind.note(format!("db{number}"))).collect();
         report.notes.extend(report.evidence.notes());
         report.verdict = Verdict::provisional(!report.causes.is_empty());
-report.reason = doubt;
-report.is_strict = is_strict;
-report.judge();
+        report.reason = doubt;
+        report.is_strict = is_strict;
+        report.judge();
         report
     })
 }

@@ -201,7 +201,7 @@ pub(crate) const fn exit_code(verdict: command::Verdict) -> u8 {
 
 impl Report {
     /// The report of a search without any run.
-    #[expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "no run sees this date")]
+    #[expect(clippy::disallowed_methods, reason = "no run sees this date")]
     pub(crate) fn new() -> Self {
         let date = humantime::format_rfc3339(std::time::SystemTime::now()).to_string()[..10].to_owned();
         Self { version: VERSION, date, project: "samestep".to_owned(), ..Self::default() }

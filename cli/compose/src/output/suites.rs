@@ -178,22 +178,22 @@ impl Suite {
             self.listed[1] |= line.starts_with("ERROR ");
             let is_shared = line.starts_with(" FAIL  ") && matches!(self.awaited, Some(Reason::Next));
             self.sharers = if is_shared { self.sharers + 1 } else { 0 };
-            let test = if matches!(awaited, Some(Reason::Go)) {
+            let failed = if matches!(awaited, Some(Reason::Go)) {
                 self.take_go_test(name)
             } else {
                 let reason = self.error_of_section(name).unwrap_or_else(|| reason.to_owned());
                 FailedTest { reason, ..FailedTest::named(&self.whole_name(name, line)) }
             };
-            return self.add_test(test, awaited);
+            return self.add_test(failed, awaited);
         }
         self.summaries += usize::from((!self.tests.is_empty() && is_summary(line)) || line == "Result: FAIL");
         let of_go = go_message(line).map(|_| line);
         let reason = match self.awaited {
             _ if text.starts_with("=== ") => {
                 // Parallel tests take turns.
-                let test = self.take_go_test(text.rsplit(' ').next().unwrap_or_default());
+                let running = self.take_go_test(text.rsplit(' ').next().unwrap_or_default());
                 self.go_tests.drain(..self.go_tests.len().saturating_sub(TESTS_MAX));
-                self.go_tests.push(test);
+                self.go_tests.push(running);
                 self.awaited = None;
                 None
             }

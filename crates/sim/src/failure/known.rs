@@ -102,10 +102,10 @@ pub(crate) fn entry_for(failure: &Failure, label: &Label, cause: &str, others: &
     });
     let (mut entry, mut offset) = (String::new(), 0);
     for token in tokens(&line).take(TOKENS_MAX) {
+        // The exit code of a suite can be the number of its failed tests.
         let is_literal = names.iter().any(|name| name.contains(&offset))
             || entry.rsplit_once("${").is_some_and(|(_, name)| !name.contains(['}', ' ']))
-// The exit code of a suite can be the number of its failed tests.
-|| (label.test.is_none() && ["code ", "signal "].iter().any(|word| entry.ends_with(word)));
+            || (label.test.is_none() && ["code ", "signal "].iter().any(|word| entry.ends_with(word)));
         let is_value = token.contains(char::is_alphanumeric) && !is_word(token) && !is_literal;
         // Dots and stars beside a gap would be hard to read.
         let is_confusing = token == "*" || (token == "." && entry.ends_with('.'));
