@@ -1,6 +1,7 @@
 //! The faults of applications, and the counters of a search.
 
 use std::collections::BTreeSet;
+use std::process::Command;
 
 use samestep_test_support::{Missing, require};
 use serde_json::Value;
@@ -145,6 +146,27 @@ fn a_server_has_new_random_numbers_after_a_shared_start() {
     let server = "sleep 3; head -c 6 /dev/urandom | od -An -tx1 | tr -d ' ' | tr 0-9 g-p >&2; exit 1";
     let report = search(&require!(project(server, "", "faults: none")), "--runs 8", 1, "FAILED");
     assert_eq!(report["runs"], report["causes"].as_array().unwrap().len());
+}
+
+/// The client of this cluster uses only the followers.
+#[test]
+fn each_kind_of_outage_hits_the_leader_for_long() {
+    let project = require!(Project::new(
+        "
+x-app: &app {command: /main, working_dir: /data, volumes: [./main:/main:ro, /data], init: true}
+services:
+  m0: {<<: *app, environment: [MEMBER=0]}
+  m1: {<<: *app, environment: [MEMBER=1]}
+  m2: {<<: *app, environment: [MEMBER=2]}
+  c: {<<: *app, environment: [IS_CLIENT=1]}
+x-samestep: {clients: [c], date: 2031-07-24}"
+    ));
+    let options = ["-w", "-pthread", "-DVERSION=BUG", "../benches/planted-bugs/programs/leader.c", "-o"];
+    assert!(Command::new("cc").args(options).arg(project.path("main")).status().unwrap().success());
+    let causes = search(&project, "--runs 32", 1, "FAILED")["causes"].to_string();
+    for outage in ["kill", "partition", "pause", "shutdown", "power cut", "hung disk"] {
+        assert!(causes.contains(&format!("{outage} of the leader")), "{outage}: {causes}");
+    }
 }
 
 const DRAINS: &str = "test ! -e busy || { echo killed in its shutdown >&2; exit 1; }

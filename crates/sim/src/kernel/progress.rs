@@ -82,6 +82,8 @@ struct Server {
     confirmed_at: Option<SimTime>,
     /// Number of attempts of other members to connect to it.
     connects: u64,
+    /// Number of messages to and from servers of its kind.
+    peer_messages: u64,
 }
 
 impl Progress {
@@ -260,9 +262,25 @@ impl Progress {
                 self.last_answerer = Some(from);
                 return server.confirm(now, self.is_eager);
             }
+            Ok([Member::Server(sender), Member::Server(receiver)]) if sender.group == receiver.group => {
+                sender.peer_messages += 1;
+                receiver.peer_messages += 1;
+            }
             _ => {}
         }
         false
+    }
+
+    pub(crate) fn peer_messages(&mut self, node: NodeId) -> u64 {
+        server_mut(&mut self.members, node).map_or(0, |server| server.peer_messages)
+    }
+
+    pub(crate) fn forget_peer_messages(&mut self) {
+        for member in &mut self.members {
+            if let Member::Server(server) = member {
+                server.peer_messages = 0;
+            }
+        }
     }
 
     fn end_first_starts(&mut self) {

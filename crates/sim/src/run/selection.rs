@@ -66,7 +66,9 @@ fn parts_of(test: &Test) -> Parts {
         }
     }
     let is_movable = |name| test.supervisor.as_ref().is_some_and(|it| it.is_movable(name));
+    let has_power_cuts = test.power_cuts_max != Some(0);
     Parts {
+        ways: test.chaos.as_ref().map(|chaos| chaos.ways(has_power_cuts)).unwrap_or_default(),
         movable: (0..)
             .map(NodeId)
             .zip(&test.members)
@@ -77,7 +79,7 @@ fn parts_of(test: &Test) -> Parts {
         is_supervised: test.supervisor.is_some(),
         has_disk_failures: test.supervisor.as_ref().is_some_and(|it| !it.disk_failures().is_empty()),
         settings: test.setting_counts.clone(),
-        has_power_cuts: test.power_cuts_max != Some(0),
+        has_power_cuts,
         has_servers: test.members.iter().any(|member| member.peer.role == Role::Server),
         has_setup: !test.setups.is_empty() && !test.awaits_setup_complete,
         is_short: false,

@@ -18,7 +18,7 @@ use crate::random::choice::{Tape, code_key, last_branch};
 use crate::random::stream::Stream;
 use crate::run::RunReport;
 use crate::run::request::{Outcome, Request, Scenario};
-use crate::world::nodes::code_sites::StallCrashes;
+use crate::world::nodes::code_sites::{SitesSeen, StallCrashes};
 
 pub(super) struct SiteCorpus {
     sites: BTreeMap<u32, Site>,
@@ -29,7 +29,7 @@ pub(super) struct SiteCorpus {
     next_survey: usize,
     has_executables: bool,
     /// Whether a server has synced while faults acted.
-    has_syncs: bool,
+    pub(super) has_syncs: bool,
     /// Whether breakpoints alone have changed a run. No later run has any.
     pub(super) is_noticed: bool,
     /// The warnings of the surveys, by their causes.
@@ -80,7 +80,7 @@ impl SiteCorpus {
         let Some(events_per_boot) = report.events.checked_div(report.code_sites.boots) else { return };
         self.has_executables = true;
         self.has_syncs |= report.work.as_ref().is_some_and(|work| work.syncs > 0);
-        self.add_counts(report);
+        self.add_counts(&report.code_sites);
         let request = replay.request();
         let rank = (self.next_survey == 0 && request.outline.length.is_some(), events_per_boot);
         let is_best = self.sample.as_ref().is_none_or(|best| rank > best.rank);
@@ -97,7 +97,7 @@ impl SiteCorpus {
         };
         let report = scenario.run(&Request { is_survey: true, ..sample.request }).report;
         self.is_noticed = report.hash != sample.hash;
-        self.add_counts(&report);
+        self.add_counts(&report.code_sites);
         self.next_survey = 2 * runs;
         if !self.is_noticed {
             self.warnings.extend(report.diagnostics.warnings);
@@ -187,6 +187,17 @@ impl SiteCorpus {
         Some((crashes, self.lowest(CRASH_SITES, rank).map(entry).collect()))
     }
 
+    /// The entries for stalls at the `count` sites that are closest to those of a `saved` tape. The number of a site
+    /// follows its offset, which a small change of the program moves only a little.
+    pub(super) fn near(&self, saved: &Tape, count: usize) -> Option<Tape> {
+        let mut sites: Vec<_> = self.sites.iter().filter(|(_, site)| !site.is_blocking).collect();
+        sites.sort_by_cached_key(|(number, _)| {
+            saved.range(code_key(0)..).map(|(key, _)| key.place.abs_diff(**number)).min()
+        });
+        let entry = |(number, site): (&u32, &Site)| (code_key(*number), site.hits.div_ceil(STALLS).max(1));
+        self.has_sites().then(|| sites.into_iter().take(count).map(entry).collect())
+    }
+
     fn focus(&mut self) -> Tape {
         let count = 1 + index(&mut self.random, FOCUSED_MAX);
         let rank = |site: &Site| (site.races > 0).then(|| site.races + site.focused_runs);
@@ -226,17 +237,17 @@ impl SiteCorpus {
         ranked.into_iter().take(count).map(|(_, number, site)| (number, site))
     }
 
-    fn add_counts(&mut self, report: &RunReport) {
-        for (number, hits) in &report.code_sites.hits {
+    pub(super) fn add_counts(&mut self, seen: &SitesSeen) {
+        for (number, hits) in &seen.hits {
             let site = self.sites.entry(*number).or_default();
-            site.is_store |= report.code_sites.stores.contains(number);
-            if let Some(is_atomic) = report.code_sites.on_servers.get(number) {
+            site.is_store |= seen.stores.contains(number);
+            if let Some(is_atomic) = seen.on_servers.get(number) {
                 site.is_on_server = true;
                 site.is_atomic = *is_atomic;
             }
             site.hits = site.hits.max(*hits);
         }
-        for fault in &report.code_sites.faults {
+        for fault in &seen.faults {
             let site = self.sites.entry(fault.key.place).or_default();
             site.has_had_fault = true;
             site.races += u64::from(fault.is_race);

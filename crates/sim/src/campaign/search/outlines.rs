@@ -93,6 +93,11 @@ impl Lengths {
         result
     }
 
+    /// The full length, and the one of a saved run.
+    pub(super) fn only(length: Option<Duration>) -> Self {
+        Self { short: length.into_iter().collect(), work: None }
+    }
+
     pub(crate) fn shortest(&self) -> Option<Duration> {
         self.short.first().copied()
     }

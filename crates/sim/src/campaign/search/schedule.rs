@@ -18,6 +18,7 @@ use crate::random::stream::Stream;
 use crate::run::outline::Outline;
 use crate::run::request::Outcome;
 use crate::scenario::faults::plan::Parts;
+use crate::scenario::faults::strategies::walk::PlannedOutage;
 use crate::scenario::faults::strategy::{Assignment, Strategy};
 
 pub(super) struct Schedule {
@@ -42,7 +43,7 @@ pub(super) struct Facts {
     pub(super) seen: Seen,
     pub(super) has_short_runs: bool,
     pub(super) has_sites: bool,
-    /// Whether an aimed chain has found a leader.
+    /// Whether a run has found the leader of a replicated log.
     pub(super) has_leader: bool,
 }
 
@@ -110,6 +111,10 @@ impl Schedule {
         let mut generation = Vec::new();
         for (runs, seed) in (made..).zip(seeds) {
             self.facts.runs = runs;
+            if runs == LONG_SEARCH_MIN {
+                // A row that had a low weight is a long stride ahead.
+                self.counters.iter_mut().for_each(|counter| counter.position = 0);
+            }
             generation.push(self.next(seed));
         }
         if has_branches {
@@ -146,7 +151,8 @@ impl Schedule {
     fn weight(&self, row: &Row) -> u64 {
         let applies = row.strategy.is_none_or(|it| self.facts.admits(it)) && (row.applies)(&self.facts);
         let weights = if self.starts.is_some() { row.command } else { row.rust };
-        u64::from(applies) * u64::from(weights[usize::from(self.facts.runs >= LONG_SEARCH_MIN)])
+        let weight = weights[usize::from(self.facts.runs >= LONG_SEARCH_MIN)];
+        u64::from(applies) * u64::from(weight) * (row.factor)(&self.facts) as u64
     }
 
     fn run_of(&mut self, row: &Row, turn: usize, seed: u64) -> Option<Replay> {
@@ -175,6 +181,25 @@ impl Draft {
         self.variant = self.turn as u64;
         Some(())
     }
+
+    /// Gives each cluster in turn the next outage of its walk. Returns `None` if there is no cluster.
+    pub(super) fn walk(
+        &mut self,
+        facts: &Facts,
+        first: impl Iterator<Item = NodeId>,
+        later: impl Iterator<Item = NodeId>,
+    ) -> Option<()> {
+        let offset = std::mem::take(&mut self.offset);
+        let rotated = |mut targets: Vec<NodeId>| {
+            let count = offset.checked_rem(targets.len()).unwrap_or(0);
+            targets.rotate_left(count);
+            targets
+        };
+        self.aim_at([first.collect(), later.collect()].into_iter().flat_map(rotated))?;
+        let size = facts.parts.clusters.iter().find(|it| it.contains(&self.target))?.len();
+        self.variant = PlannedOutage::of_walk(&facts.parts.ways, self.turn, size).variant();
+        Some(())
+    }
 }
 
 impl Facts {
@@ -191,11 +216,6 @@ impl Facts {
         self.has_leader |= outcome.report.coverage.has_leader;
     }
 
-    /// Whether servers write and have clients, and none calls a server of another kind.
-    pub(super) fn is_store(&self) -> bool {
-        self.seen.has_disk_changes && self.seen.has_connections && self.seen.dependencies.is_empty()
-    }
-
     pub(super) fn admits(&self, strategy: Strategy) -> bool {
         self.admitted.contains(&strategy)
     }
@@ -206,49 +226,4 @@ const LONG_SEARCH_MIN: usize = 64;
 const STRIDE: u64 = 1 << 20;
 
 #[cfg(test)]
-mod tests {
-    use super::super::outlines::Starts;
-    use super::{Lengths, NodeId, ROWS, Schedule, Strategy};
-
-    /// The runs of each strategy in a search of two clusters, of which the second calls the first.
-    fn counts(admitted: &[Strategy], runs: u64) -> Vec<usize> {
-        let mut schedule = Schedule::new(1, Some(Starts::new(1, &[])), Lengths::default());
-        let facts = &mut schedule.facts;
-        facts.admitted.extend(admitted);
-        facts.has_short_runs = true;
-        facts.has_leader = true;
-        facts.parts.clusters = vec![vec![NodeId(0)], vec![NodeId(1)]];
-        facts.parts.movable = vec![NodeId(0)];
-        facts.seen.dependencies.insert(NodeId(0));
-        facts.seen.parents.insert(NodeId(1));
-        facts.seen.has_connections = true;
-        facts.seen.has_disk_changes = true;
-        schedule.generation(0, 0..runs, 0);
-        let count = |strategy: &Strategy| {
-            let rows = ROWS.iter().zip(&schedule.counters).filter(|(row, _)| row.strategy == Some(*strategy));
-            rows.map(|(_, counter)| counter.runs).sum()
-        };
-        admitted.iter().map(count).collect()
-    }
-
-    #[test]
-    fn the_first_runs_reach_each_row_that_applies() {
-        let needs_findings = |it: &Strategy| matches!(it, Strategy::RareStep | Strategy::StallCrashes);
-        let all: Vec<Strategy> =
-            ROWS.iter().filter_map(|row| row.strategy).filter(|it| !needs_findings(it)).collect();
-        assert!(!counts(&all, 16).contains(&0), "{all:?}: {:?}", counts(&all, 16));
-    }
-
-    #[test]
-    fn the_admitted_rows_divide_all_runs_by_their_weights() {
-        let admitted = [Strategy::Bursts, Strategy::SendStalls, Strategy::Dense];
-        let weight =
-            |strategy| ROWS.iter().find(|row| row.strategy == Some(strategy)).unwrap().command[0] as usize;
-        let expected = admitted.map(|strategy| 3 * weight(strategy));
-        let counts = counts(&admitted, expected.iter().sum::<usize>() as u64);
-        assert!(
-            counts.iter().zip(expected).all(|(count, expected)| count.abs_diff(expected) <= 1),
-            "{counts:?}"
-        );
-    }
-}
+mod tests;

@@ -15,6 +15,8 @@ pub(super) struct Row {
     pub(super) command: [u32; 2],
     /// The same for a Rust test. Its first runs are plain seeds, because nothing is known of the system yet.
     pub(super) rust: [u32; 2],
+    /// Multiplies those shares.
+    pub(super) factor: fn(&Facts) -> usize,
     /// Its runs have these in turn, if the search has short runs.
     pub(super) lengths: &'static [Length],
     /// Completes its next run. Returns `None` if it has no more for now.
@@ -40,14 +42,6 @@ pub(super) const ROWS: &[Row] = &[
         lengths: &[Brief],
         ..ROW
     },
-    // A store without an application. Its first runs also test the library of its clients.
-    Row {
-        strategy: Some(Strategy::PowerCut),
-        applies: |facts| facts.has_short_runs && facts.is_store() && facts.runs >= 16,
-        command: [44, 3],
-        lengths: &[Brief],
-        ..ROW
-    },
     // A full run can afford other bursts before its last power cut.
     Row { strategy: Some(Strategy::Bursts), applies: |facts| !facts.has_short_runs, command: [12, 6], ..ROW },
     Row {
@@ -68,17 +62,16 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         strategy: Some(Strategy::Victim),
-        command: [12, 16],
-        rust: [3, 2],
-        lengths: &[Full, Full, Middle, Full, Full],
-        next: |_, facts, draft| draft.aim_at(facts.clusters(true)),
+        command: [8, 6],
+        // A default search completes the first round of up to three clusters.
+        factor: |facts| 1 + facts.parts.clusters.len().min(3),
+        next: |_, facts, draft| draft.walk(facts, facts.clusters(true), facts.clusters(false)),
         ..ROW
     },
     Row {
         strategy: Some(Strategy::Victim),
-        command: [5, 4],
-        lengths: &[Full, Middle, Middle],
-        next: |_, facts, draft| draft.aim_at(facts.clusters(false)),
+        rust: [3, 2],
+        next: |_, facts, draft| draft.walk(facts, facts.clusters(true), std::iter::empty()),
         ..ROW
     },
     Row {
@@ -135,21 +128,21 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         strategy: Some(Strategy::RestartChain),
-        command: [2, 4],
+        command: [4, 4],
         rust: [0, 1],
         lengths: &[Middle, Middle, Full],
         ..ROW
     },
-    Row { strategy: Some(Strategy::Chain), command: [2, 4], lengths: &[Middle, Full], ..ROW },
+    Row { strategy: Some(Strategy::Chain), command: [4, 4], lengths: &[Middle, Full], ..ROW },
     // Few aimed chains meet all their moments, so a long search needs many.
     Row {
         strategy: Some(Strategy::AimedChain),
         applies: |facts| facts.has_leader,
-        command: [1, 18],
+        command: [6, 18],
         rust: [1, 8],
         ..ROW
     },
-    Row { strategy: Some(Strategy::Dense), command: [2, 3], lengths: &[Brief, Middle, Brief, Full], ..ROW },
+    Row { strategy: Some(Strategy::Dense), command: [3, 3], lengths: &[Brief, Middle, Brief, Full], ..ROW },
     Row {
         applies: |facts| facts.has_sites,
         command: [10, 12],
@@ -170,6 +163,7 @@ pub(super) const ROWS: &[Row] = &[
             draft.sites = sites;
             Some(())
         },
+        ..ROW
     },
     // A branch has the strategy and the length of the run that it continues.
     Row {
@@ -185,6 +179,7 @@ const ROW: Row = Row {
     applies: |_| true,
     command: [0; 2],
     rust: [0; 2],
+    factor: |_| 1,
     lengths: &[Full],
     next: |_, _, _| Some(()),
 };

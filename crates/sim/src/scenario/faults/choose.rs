@@ -14,6 +14,7 @@ use super::strategies::rare_step::RareStep;
 use super::strategies::restart::Restart;
 use super::strategies::sends::Sends;
 use super::strategies::victim::Victim;
+use super::strategies::walk::Way;
 use super::strategy::{Assignment, Strategy};
 use crate::kernel::fault_log::FaultFamily;
 use crate::net::Cut;
@@ -64,6 +65,14 @@ impl Chaos {
             // Other entries of the tape select these.
             Strategy::Stalls | Strategy::CrashPoint => false,
         }
+    }
+
+    /// The kinds of outages that a victim can have.
+    pub(crate) fn ways(&self, has_power_cuts: bool) -> Vec<Way> {
+        let families = self.outages().map(|it| it.families).unwrap_or_default();
+        let is_allowed =
+            |way: &Way| families.contains(&way.family()) && (has_power_cuts || *way != Way::PowerCut);
+        Way::ALL.into_iter().filter(is_allowed).collect()
     }
 
     /// Turns `faults`, which are dense, into those of the run's strategy. Faults that the test has set stay dense.

@@ -9,6 +9,7 @@ use super::driver::Driver;
 use super::events::EventFaults;
 use super::operator;
 use super::strategies::Script;
+use super::strategies::walk::Way;
 use super::strategy::{Assignment, Strategy};
 use super::swarm::Draw;
 use crate::assertions::Buggify;
@@ -32,6 +33,8 @@ pub(crate) struct Parts {
     pub(crate) has_servers: bool,
     /// The servers that faults may hit, by their kinds.
     pub(crate) clusters: Vec<Vec<NodeId>>,
+    /// The kinds of outages that the test allows.
+    pub(crate) ways: Vec<Way>,
     /// The servers that can get a new address.
     pub(crate) movable: Vec<NodeId>,
     /// The number of values of each varied variable.

@@ -32,7 +32,7 @@ pub(crate) enum Strategy {
 }
 
 /// The strategy of one run. If the search has not put one on the tape, the seed draws it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Assignment {
     pub(crate) strategy: Strategy,
     /// The strategy defines the meaning of these two. It must accept any values, because shrinking lowers them.
@@ -81,6 +81,11 @@ impl Strategy {
         )
     }
 
+    /// Whether it reads [`Assignment::target`].
+    pub(crate) const fn has_target(self) -> bool {
+        self.is_single() && !matches!(self, Self::SendResets | Self::SendStalls)
+    }
+
     pub(crate) fn name(self) -> &'static str {
         Self::ALL.iter().find(|(other, _)| *other == self).expect("each strategy must have a name").1
     }
@@ -111,6 +116,12 @@ impl Assignment {
                 }
             }
         })
+    }
+
+    /// The one that the search has put on `tape`, if there is one.
+    pub(crate) fn on_tape(tape: &Tape) -> Option<Self> {
+        let entries = tape.range(key(STRATEGY)..=key(VARIANT)).map(|(key, value)| (*key, *value));
+        Self::given(&mut Choices::taped(0, entries.collect()))
     }
 
     pub(crate) fn tape(self) -> Tape {

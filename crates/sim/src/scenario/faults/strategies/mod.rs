@@ -6,6 +6,7 @@ pub(super) mod chain;
 pub(super) mod child_kill;
 pub(crate) mod crash_point;
 mod disk_failure;
+mod leader;
 pub(super) mod new_address;
 pub(crate) mod pace;
 pub(crate) mod rare_step;
@@ -13,6 +14,7 @@ pub(super) mod restart;
 pub(super) mod sends;
 mod stall_crash;
 pub(super) mod victim;
+pub(crate) mod walk;
 
 use super::driver::Driver;
 use super::outage::Outages;
