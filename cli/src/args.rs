@@ -144,6 +144,9 @@ pub(crate) struct ReplayArgs {
     /// Print the output of all services while they run
     #[arg(long, conflicts_with_all = ["exec", "export", "gdb"])]
     pub(crate) logs: bool,
+    /// The number of similar runs that search for a saved failure if its own run passes [default: 16 to 64, by its saved rate]
+    #[arg(long, value_name = "COUNT", conflicts_with_all = ["logs", "look"])]
+    pub(crate) runs: Option<usize>,
     /// Write the files of all services to this new directory, with a Compose override for Docker
     #[arg(long, value_name = "DIRECTORY", group = "look")]
     pub(crate) export: Option<PathBuf>,
@@ -289,6 +292,7 @@ changed, it lists the calls since its last sync. --exec boots the service first,
 --export, --strace and --gdb do not change the run. gdb shows the thread that runs, and can only read. A breakpoint applies \
 to each process of the program, also after a restart.
 
-A directory has the files and profiles of its search. If a saved failure passes, a plain replay tries its faults from 8 other starts. \
+A directory has the files and profiles of its search. If a saved failure passes, a plain replay searches for it again in similar runs, \
+which have the same kinds of faults at other moments. \
 The exit code is 1 if a run fails, 0 if all pass, and 3 if one is abandoned. With --export, it is 0. With \
 --exec and --gdb, it is that of the command or of gdb.";

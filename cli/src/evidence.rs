@@ -32,8 +32,10 @@ pub(crate) fn conclusion(replay: &Replay, end: &RunEnd) -> (String, u8) {
     if end.hash == expected {
         text += ", as it does unobserved\n";
     } else {
-        let _ =
-            writeln!(text, "\nwarning: it has the hash {expected:016x} unobserved, so this was another run");
+        let _ = writeln!(
+            text,
+            "\nwarning: this replay differs from the unobserved run, whose hash is {expected:016x}"
+        );
     }
     text += &end.failure.as_ref().map_or("it passes\n".to_owned(), |failure| format!("failure: {failure}\n"));
     (text, if end.is_abandoned { INCONCLUSIVE } else { end.failure.is_some().into() })

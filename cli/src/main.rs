@@ -12,6 +12,7 @@ mod files;
 mod gdb;
 mod merge;
 mod progress;
+mod recheck;
 mod replay;
 mod report;
 mod search;

@@ -7,8 +7,9 @@ use samestep_sim::command::{SAVED_FILE, replay};
 
 use crate::args::ReplayArgs;
 use crate::files::{Files, read_json};
+use crate::recheck::{failure_text, pass_text};
 use crate::report::INCONCLUSIVE;
-use crate::terminal::{files_text, log_printer, note, print};
+use crate::terminal::{files_text, log_printer, note, print, word};
 use crate::{Result, evidence, gdb};
 
 /// Returns the exit code.
@@ -35,9 +36,17 @@ pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
         return project.exec(&line, &Exec { at: args.at, service, words: args.command }, note);
     }
     let output = files.output(&project, directory)?;
-    let run = replay(&line, &output, args.logs.then(log_printer), &|test| project.define(test))?;
+    let similar_runs = args.runs.or(args.logs.then_some(0));
+    let (run, recheck) =
+        replay(&line, &output, args.logs.then(log_printer), similar_runs, &|test| project.define(test))?;
     run.changes.iter().for_each(|warning| note(&warning.to_string()));
     print(&format!("{}{}", run.text, files_text(run.directory.as_ref())));
+    if let Some(recheck) = recheck.filter(|_| run.failure.is_some()) {
+        print(&failure_text(&recheck, &run, line.contains('#')));
+    } else if let Some(recheck) = recheck {
+        let replayer = format!("{} {}", output.replayer, word(args.failure.as_ref()));
+        print(&pass_text(&recheck, &replayer, &format!("samestep test{}", files.options())));
+    }
     Ok(if run.is_abandoned { INCONCLUSIVE } else { run.failure.is_some().into() })
 }
 
@@ -75,5 +84,9 @@ fn find(args: &ReplayArgs) -> Result<(Files, String, PathBuf)> {
             directory.join(path).display()
         ));
     }
-    Ok((files, args.failure.clone(), directory))
+    // A report prints a line without its cause and its rate, which the regression file has.
+    let regressions = std::fs::read_to_string(files.regressions()).unwrap_or_default();
+    let saved =
+        regressions.lines().find(|it| it.split_once(" #").is_some_and(|(line, _)| line == args.failure));
+    Ok((files, saved.unwrap_or(&args.failure).to_owned(), directory))
 }

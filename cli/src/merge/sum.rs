@@ -1,10 +1,10 @@
 //! Adds up the reports of shards. They ran side by side, so run `n` of one counts as `n` runs of each.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use samestep_sim::command::{Note, NoteKind, key_of_text};
+use samestep_sim::command::{Note, NoteKind, SavedResult, key_of_text};
 
 use super::Input;
 use crate::report::{Cause, Report, VERSION, Verdict};
@@ -74,6 +74,7 @@ pub(super) fn of(inputs: &[Input]) -> Report {
             }
         }
     }
+    sum.saved_results = saved_results(inputs);
     sum.notes.extend(sum.evidence.notes());
     if let Some(combinations) = &mut sum.combinations {
         // Reports of release 0.1.1 have only the number.
@@ -142,6 +143,20 @@ fn behaviours(inputs: &[Input]) -> Vec<[usize; 2]> {
     points.sort_unstable();
     points.dedup_by(|next, last| next[1] <= last[1]);
     points
+}
+
+/// A failure can come back in another shard than the one that has repeated its line.
+fn saved_results(inputs: &[Input]) -> Vec<SavedResult> {
+    let causes = || inputs.iter().flat_map(|(_, report)| &report.causes);
+    let ids: BTreeSet<&String> = causes().filter_map(|cause| cause.id.as_ref()).collect();
+    let keys: BTreeSet<String> = causes().map(|cause| key_of_text(&cause.message)).collect();
+    let mut results: Vec<_> = inputs.iter().flat_map(|(_, report)| report.saved_results.clone()).collect();
+    for SavedResult { message, id, recheck } in &mut results {
+        recheck.is_back |=
+            id.as_ref().is_some_and(|id| ids.contains(id)) || keys.contains(&key_of_text(message));
+    }
+    results.sort();
+    results
 }
 
 /// Each fact once. A fault is untried only if no shard has tried it, and the statistics of one shard do not describe all.

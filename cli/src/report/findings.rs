@@ -31,6 +31,7 @@ impl Report {
             },
             runs,
             saved_runs,
+            saved_results: findings.saved_results,
             failed_runs,
             fails_without_faults,
             causes: findings.causes.into_iter().map(|cause| self.cause(cause)).collect(),

@@ -39,6 +39,8 @@ pub(crate) struct Report {
     pub(crate) master_seed: String,
     pub(crate) runs: usize,
     pub(crate) saved_runs: usize,
+    /// The saved failures whose own runs pass.
+    pub(crate) saved_results: Vec<command::SavedResult>,
     pub(crate) failed_runs: usize,
     pub(crate) fails_without_faults: bool,
     pub(crate) causes: Vec<Cause>,
@@ -325,6 +327,7 @@ impl Report {
     /// The notes, with those that follow from the other fields, in the order of their kinds.
     pub(crate) fn remarks(&self) -> Vec<Note> {
         let mut notes = self.notes.clone();
+        notes.extend(crate::recheck::notes(&self.saved_results));
         for Property { kind, name, .. } in self.properties.iter().filter(|it| it.status == Status::Unreached)
         {
             notes.push(NoteKind::NotChecked.note(match kind.as_str() {

@@ -152,7 +152,7 @@ fn a_linked_compose_file_replays_and_is_never_overwritten() {
     project.expect("test link.yaml --runs 1 --shrink 0", 1, "code 9");
     project.expect("replay sim-failures/1", 1, "code 9");
     project.script("main", "exit 8");
-    project.expect("replay sim-failures/1", 1, "the saved failure was another one");
+    project.expect("replay sim-failures/1", 1, "a different cause than the saved one");
 }
 
 #[test]

@@ -137,7 +137,9 @@ pub mod command {
     pub use crate::campaign::command::worker::Snapshots;
     pub use crate::campaign::command::{ExplainedRun, Output, Pace, SAVED_FILE, Search, ShrinkBudget, up};
     pub use crate::campaign::environment::new_seed;
+    pub use crate::campaign::replay_line::rate::Rate;
     pub use crate::campaign::search::outlines::Obstacle;
+    pub use crate::campaign::search::similar::{Recheck, SavedResult};
     pub use crate::campaign::search::tally::{StrategyTally, Tally};
     pub use crate::campaign::verdict::{KnownCause, Property, PropertyStatus, Verdict};
     pub use crate::disk::{ImageEntry, ImageKind, Loss};

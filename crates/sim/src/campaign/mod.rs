@@ -28,6 +28,7 @@ use crate::campaign::replay_line::Replay;
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::saved::{Facts, Saved};
 use crate::campaign::search::branches::Reach;
+use crate::campaign::search::similar::SavedResult;
 use crate::campaign::search::tally::Tally;
 use crate::campaign::search::work::WorkSummary;
 use crate::campaign::shrink::Shrunk;
@@ -130,6 +131,7 @@ pub(crate) struct CampaignReport {
     pub(crate) acted: BTreeMap<FaultFamily, u64>,
     /// Number of runs in which each family was on.
     pub(crate) on: BTreeMap<FaultFamily, u64>,
+    pub(crate) saved_results: Vec<SavedResult>,
     /// Problems that did not affect the runs, such as a regression file that could not be written.
     pub(crate) notes: Vec<Note>,
     /// One message per cause of a warning.
@@ -176,7 +178,7 @@ pub(crate) struct FailedRun {
     /// The files of the machine that the whole run has read.
     inputs: Inputs,
     facts: Option<Facts>,
-    /// Whether its line, or one with another start, came from the user.
+    /// Whether its line, or that of a similar run, came from the user.
     is_saved: bool,
     /// See [`Outcome::cause`].
     pub(crate) cause: String,

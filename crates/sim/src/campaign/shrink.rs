@@ -10,6 +10,7 @@ mod stalls;
 
 use std::collections::BTreeSet;
 
+use crate::campaign::replay_line::saved::{Effects, effects_of};
 use crate::campaign::run_twice::run_twice;
 use crate::failure::Failure;
 use crate::failure::cause::DIVERGENCE;
@@ -34,6 +35,7 @@ pub(crate) struct Shrunk {
     pub(crate) failures: Vec<Failure>,
     pub(crate) rank: Rank,
     pub(crate) fault_count: usize,
+    pub(crate) effects: Option<Effects>,
     /// Numbers of faults and of decisions before shrinking.
     pub(crate) faults_before: usize,
     pub(crate) choices_before: usize,
@@ -172,6 +174,7 @@ pub(crate) fn shrink(
         passed: BTreeSet::new(),
         has_gap: false,
         strategy: Strategy::Plain,
+        effects: None,
         is_compose: false,
     };
     search.try_run(failed.clone(), usize::MAX).then_some(())?;
@@ -190,7 +193,7 @@ pub(crate) fn shrink(
         } else {
             search.is_over()
         };
-    let Search { seed, runs, best, is_compose, .. } = search;
+    let Search { seed, runs, best, effects, is_compose, .. } = search;
     let RunReport { tape, hash, failures, rank, fault_count, .. } = best?;
     assert!(fault_count <= faults_before, "shrinking must not make a story longer");
     Some(Shrunk {
@@ -200,6 +203,7 @@ pub(crate) fn shrink(
         failures,
         rank,
         fault_count,
+        effects,
         faults_before,
         choices_before,
         runs,
@@ -226,6 +230,7 @@ struct Search<'a> {
     has_gap: bool,
     /// Those of the smallest run.
     strategy: Strategy,
+    effects: Option<Effects>,
     is_compose: bool,
 }
 
@@ -256,6 +261,7 @@ impl Search<'_> {
         if fails {
             self.seed = seed;
             self.strategy = outcome.strategy;
+            self.effects = outcome.summary.as_ref().map(effects_of);
             self.is_compose = outcome.is_compose();
             self.best = Some(outcome.report);
         }

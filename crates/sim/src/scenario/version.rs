@@ -40,6 +40,12 @@ impl Version {
         }
     }
 
+    /// Gives the configuration of a new line the date of a `saved` one, if that has a date.
+    pub(crate) fn with_date_of(config: u64, saved: Option<u64>) -> u64 {
+        let date = saved.and_then(|saved| Date::from_digits((saved >> 32) as u32));
+        date.map_or(config, |date| Self::V4.config(config, date))
+    }
+
     /// The configuration in a replay line of this version, for the test whose description has this `hash`.
     pub(crate) fn config(self, hash: u64, date: Date) -> u64 {
         match self {

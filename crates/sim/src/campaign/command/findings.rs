@@ -10,6 +10,7 @@ use super::guard::Abandoned;
 use super::{ExplainedRun, Output};
 use crate::campaign::failure_text::{notes, reach};
 use crate::campaign::run_report::{explain, heading};
+use crate::campaign::search::similar::SavedResult;
 use crate::campaign::search::tally::Tally;
 use crate::campaign::verdict::{KnownCause, Property, Verdict};
 use crate::campaign::{CAUSES_SHOWN_MAX, CampaignReport, FailedRun};
@@ -30,6 +31,8 @@ pub struct Findings {
     pub saved_runs: usize,
     /// Number of those with a failure that is not known.
     pub failed_runs: usize,
+    /// The saved failures whose own runs pass.
+    pub saved_results: Vec<SavedResult>,
     /// Whether the system becomes ready, and then fails without any fault.
     pub fails_without_faults: bool,
     /// The causes that are not known.
@@ -199,6 +202,7 @@ impl Findings {
             verdict: report.verdict(),
             runs: report.runs,
             saved_runs: report.saved_runs,
+            saved_results: report.saved_results.clone(),
             failed_runs: report.failed_runs(),
             signalled: report.evidence.iter().flat_map(|evidence| evidence.signalled.clone()).collect(),
             fails_without_faults: false,

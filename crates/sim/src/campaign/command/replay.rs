@@ -1,20 +1,22 @@
 //! Repeats one saved failure. Each function takes a replay line, or a whole line of a regression file.
 
+use std::cell::LazyCell;
 use std::error::Error;
-use std::ops::ControlFlow;
 use std::path::Path;
 
 use super::{ExplainedRun, Output, known_text};
 use crate::campaign::check::{passed_replay_text, test_scenario};
 use crate::campaign::failure_text::warnings_text;
-use crate::campaign::parallel::{jobs_of_machine, run_in_order};
-use crate::campaign::progress::print_now;
+use crate::campaign::parallel::jobs_of_machine;
+use crate::campaign::progress::{Progress, print_now};
 use crate::campaign::replay_line::inputs::Inputs;
-use crate::campaign::replay_line::saved::{Facts, Passes, Saved, other_starts};
+use crate::campaign::replay_line::saved::{Facts, Saved};
 use crate::campaign::replay_line::{Replay, regressions};
 use crate::campaign::run_report::request_with_events;
 use crate::campaign::run_twice::compare_with_repetitions;
-use crate::failure::escaped;
+use crate::campaign::search::similar::ledger::Ledger;
+use crate::campaign::search::similar::system::System;
+use crate::campaign::search::similar::{Effort, RUNS_MAX, Recheck, Similar};
 use crate::failure::note::{Note, NoteKind, lines};
 use crate::failure::stuck::with_watch;
 use crate::report::{Explanation, FailureDirectory};
@@ -25,22 +27,26 @@ use crate::run::request::{Outcome, Request, Scenario};
 use crate::scenario::Test;
 use crate::scenario::supervisor::members::Members;
 
-/// Makes the run, and writes its files, also if it passes. If a saved failure passes and there is no `listener`, tries
-/// its other starts, and reports the first that fails.
+/// Makes the run, and writes its files, also if it passes. If a saved failure passes, makes `similar_runs` further
+/// runs, by default as many as its rate needs, and reports the first that fails.
 pub fn replay(
     line: &str,
     output: &Output,
     listener: Option<Listener>,
+    similar_runs: Option<usize>,
     define: &(dyn Fn(&mut Test) + Sync),
-) -> Result<ExplainedRun, Box<dyn Error>> {
+) -> Result<(ExplainedRun, Option<Recheck>), Box<dyn Error>> {
     let mut saved = Saved::parse(line)?;
     saved.adapt(|| Members::defined_by(define));
     let has_failed = !saved.message.is_empty() || saved.inputs != Inputs::default();
-    let starts = if has_failed && listener.is_none() { other_starts(&saved.replay) } else { Vec::new() };
     let scenario = test_scenario(define);
     let request = request_with_events(&saved.replay);
-    let mut outcome = with_watch(|| {
-        scenario.run(&request.reference());
+    let system = LazyCell::new(|| System::of(&with_watch(|| scenario.run(&request.reference()))));
+    if listener.is_none() {
+        // This spares a failed run its repetition, but would delay the logs.
+        LazyCell::force(&system);
+    }
+    let outcome = with_watch(|| {
         let mut outcome = scenario.run(&Request { listener, ..request.clone() });
         if outcome.failure().is_none() {
             // The line may be that of a divergence.
@@ -49,17 +55,18 @@ pub fn replay(
         outcome
     });
     let changes = changes(&saved, &outcome);
-    let mut shown = &saved.replay;
+    let saved = saved.masked(&outcome);
+    let needs_recheck =
+        has_failed && similar_runs != Some(0) && outcome.failure().is_none() && !saved.is_known_in(&outcome);
+    let (recheck, failed) =
+        needs_recheck.then(|| recheck(&scenario, &system, &saved, &outcome, similar_runs)).unzip();
+    let (other, failed) = failed.flatten().unzip();
+    let outcome = failed.unwrap_or(outcome);
+    let shown = other.as_ref().unwrap_or(&saved.replay);
     let result = match (outcome.failure(), saved.replay.config) {
+        _ if !needs_recheck && saved.is_back_in(&outcome) => "this failure has the saved cause\n".to_owned(),
         (Some(_), _) => String::new(),
-        _ if !starts.is_empty() && !saved.is_known_in(&outcome) => match try_starts(&scenario, &starts) {
-            Ok(passes) => format!("this replay passes: {}\n", saved.pass_text(passes)),
-            Err(failed) => {
-                shown = failed;
-                outcome = scenario.run(&request_with_events(failed));
-                "the saved run passes. The run above has the same faults after another start\n".to_owned()
-            }
-        },
+        _ if needs_recheck => "the saved run passes\n".to_owned(),
         (None, Some(_)) if known_text(&outcome).is_empty() => passed_replay_text(&saved.replay, &outcome),
         (None, _) => "this run passes\n".to_owned(),
     };
@@ -88,7 +95,7 @@ pub fn replay(
         output,
         &FailureDirectory::for_single_run(output.directory.clone()),
     );
-    Ok(explained)
+    Ok((explained, recheck))
 }
 
 /// Makes the run until its inspection.
@@ -104,21 +111,30 @@ pub fn save(line: &str, path: &Path) -> Result<(), Box<dyn Error>> {
     Ok(regressions::add(path, &Saved::parse(line)?).map(drop)?)
 }
 
-/// The error is the first run that does not pass.
-fn try_starts<'a>(scenario: &dyn Scenario, starts: &'a [Replay]) -> Result<Passes, &'a Replay> {
-    print_now(format_args!("the saved run passes, so its faults now run from {} other starts", starts.len()));
-    let (mut passes, mut failed) = (Passes::default(), None);
-    run_in_order(
-        starts.len(),
-        jobs_of_machine(),
-        |index| scenario.run(&starts[index].request()),
-        |index, outcome| {
-            passes.add(&outcome);
-            failed = outcome.failure().map(|_| &starts[index]);
-            failed.map_or(ControlFlow::Continue(()), |_| ControlFlow::Break(()))
-        },
-    );
-    failed.map_or(Ok(passes), Err)
+/// `passed` is the outcome of the saved run. Also returns the first similar run that does not pass.
+fn recheck(
+    scenario: &dyn Scenario,
+    system: &System,
+    saved: &Saved,
+    passed: &Outcome,
+    runs: Option<usize>,
+) -> (Recheck, Option<(Replay, Outcome)>) {
+    print_now("searching for the saved failure in similar runs, because its own run passes");
+    let (progress, now) = (Progress::start("replay"), Facts::of(passed).unwrap_or_default());
+    let (recheck, failed) = with_watch(|| {
+        Similar::new(scenario, jobs_of_machine(), saved, &now, system).recheck(
+            runs.map_or(Effort::Needed(RUNS_MAX), Effort::Exactly),
+            &mut Ledger::default(),
+            |made, planned| progress.report_saved("similar runs", made, planned),
+        )
+    });
+    let is_back = failed.as_ref().is_some_and(|(_, outcome)| saved.is_back_in(outcome));
+    // A failure counts even if its repetition for the story does not have it.
+    let with_story = |(replay, first): (Replay, Outcome)| {
+        let again = with_watch(|| scenario.run(&request_with_events(&replay)));
+        (replay, if again.cause() == first.cause() { again } else { first })
+    };
+    (Recheck { is_back, ..recheck }, failed.map(with_story))
 }
 
 /// `None` unless the run has failed.
@@ -132,15 +148,19 @@ pub(super) fn saved_line(replay: &Replay, outcome: &Outcome) -> Option<String> {
 }
 
 pub(super) fn changes(saved: &Saved, outcome: &Outcome) -> Vec<Note> {
+    let saved = saved.masked(outcome);
     let mut changes = saved.changes(outcome);
     if !outcome.fits(saved.replay.config) {
         changes.insert(
-            "the services or their variables have changed since the failure, so this may be another run"
+            "the services or their variables have changed since the failure, so this replay may differ from the saved run"
                 .to_owned(),
         );
     }
-    if outcome.failure().is_some_and(|failure| !escaped(&failure.to_string()).starts_with(&saved.message)) {
-        changes.insert(format!("the saved failure was another one: {}", saved.message));
+    if outcome.failure().is_some() && !saved.message.is_empty() && !saved.is_back_in(outcome) {
+        changes.insert(format!(
+            "this failure has a different cause than the saved one, which was: {}",
+            saved.message
+        ));
     }
     changes.into_iter().map(|change| NoteKind::Warning.note(change)).collect()
 }

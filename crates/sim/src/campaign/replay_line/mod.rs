@@ -2,6 +2,7 @@
 //! outcome.
 
 pub(super) mod inputs;
+pub(crate) mod rate;
 pub(super) mod regressions;
 pub(super) mod saved;
 

@@ -5,14 +5,17 @@ use std::fmt;
 use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::inputs::Inputs;
+use super::rate::Rate;
 use super::{Replay, ReplayParseError, parse_line};
+use crate::failure::cause::key_of_text;
 use crate::failure::{Failure, escaped};
 use crate::random::choice::{Tape, branch_key, is_branched};
-use crate::run::outline::Outline;
 use crate::run::request::Outcome;
 use crate::scenario::supervisor::members::Members;
+use crate::scenario::supervisor::summary::Summary;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Saved {
@@ -30,15 +33,19 @@ pub(crate) struct Facts {
     /// In hexadecimal digits.
     pub(crate) hash: String,
     pub(crate) faults: usize,
-    /// Number of the [other starts](other_starts) that failed in the same way, if they were tried.
-    pub(crate) failed_starts: Option<usize>,
+    /// A hash of the cause. Another release can give the same failure another one.
+    pub(crate) cause: Option<String>,
+    /// `None` in a line of release 0.1.1.
+    pub(crate) effects: Option<Effects>,
+    /// How often [similar runs](crate::campaign::search::similar) failed, if that was measured.
+    pub(crate) similar: Option<Rate>,
     /// Whether the failure is a difference between two runs. Release 0.1.1 did not record that.
     diverged: Option<bool>,
     /// Whether the search ended before it had shrunk the run. The next search then does that.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) unshrunk: bool,
     #[serde(flatten)]
-    members: Members,
+    pub(crate) members: Members,
     samestep: String,
     cpu: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -48,13 +55,30 @@ pub(crate) struct Facts {
     escapes: BTreeSet<String>,
 }
 
+/// The names of the kinds of faults that have acted, by service.
+pub(crate) type Effects = BTreeMap<String, BTreeSet<String>>;
+
+pub(crate) fn effects_of(summary: &Summary) -> Effects {
+    let mut effects = Effects::new();
+    for (service, effect) in summary.acted() {
+        effects.entry(service.to_owned()).or_default().insert(effect.name().to_owned());
+    }
+    effects
+}
+
+fn hash_of_cause(cause: &str) -> String {
+    format!("{:016x}", xxh3_64(cause.as_bytes()))
+}
+
 impl Facts {
     pub(crate) fn of(outcome: &Outcome) -> Option<Self> {
         let (report, summary) = (&outcome.report, outcome.summary.as_ref());
         (summary.is_some() || !report.diagnostics.inputs.is_empty()).then(|| Self {
             hash: format!("{:016x}", report.hash),
             faults: report.fault_count,
-            failed_starts: None,
+            cause: outcome.cause().as_deref().map(hash_of_cause),
+            effects: summary.map(effects_of),
+            similar: None,
             unshrunk: false,
             diverged: Some(matches!(outcome.failure(), Some(Failure::Divergence(_)))),
             members: summary.map(|it| it.members.clone()).unwrap_or_default(),
@@ -68,7 +92,13 @@ impl Facts {
     /// Takes the results of shrinking from the saved line that this run has repeated, if there is one.
     pub(crate) fn inherit(&mut self, saved: Option<&Self>) {
         self.unshrunk = saved.is_none_or(|it| it.unshrunk);
-        self.failed_starts = saved.and_then(|it| it.failed_starts);
+        // A rate belongs to the faults with which it was measured.
+        let has_services =
+            |it: &&Self| it.effects.iter().flatten().all(|(name, _)| self.members.node_of(name).is_some());
+        if let Some(saved) = saved.filter(|it| it.similar.is_some()).filter(has_services) {
+            self.similar = saved.similar;
+            self.effects.clone_from(&saved.effects);
+        }
     }
 
     /// The facts of the machine that are different `now`.
@@ -135,7 +165,7 @@ impl Saved {
                 &differences
             };
             changes.insert(escaped(&format!(
-                "this is another run than the saved one, with the hash {} instead of {}: {reason}",
+                "this replay differs from the saved run, and has the hash {} instead of {}: {reason}",
                 now.hash, then.hash
             )));
         }
@@ -154,57 +184,30 @@ impl Saved {
         !self.message.is_empty() && known.any(|it| escaped(&it).starts_with(&self.message))
     }
 
-    /// Says how much it shows that this line and its other starts pass.
-    pub(crate) fn pass_text(&self, passes: Passes) -> String {
-        let failed_starts = self.facts.as_ref().and_then(|it| it.failed_starts);
-        let Passes { count, known, faults_max } = passes;
-        let mut text = match failed_starts {
-            Some(failed) if count == OTHER_STARTS => {
-                format!("it failed {failed} of {OTHER_STARTS} starts, and now none")
+    /// Hides the values of variables as the messages of `outcome` do. Release 0.1.1 saved these values.
+    pub(crate) fn masked(&self, outcome: &Outcome) -> Self {
+        Self { message: outcome.report.diagnostics.mask.apply(&self.message), ..self.clone() }
+    }
+
+    /// Whether a failure with this `cause` and `message` is the saved one.
+    pub(crate) fn is_cause(&self, cause: &str, message: &str) -> bool {
+        let hash = self.facts.as_ref().and_then(|it| Some((it.cause.as_ref()?, it.samestep.as_str())));
+        match hash {
+            Some((hash, _)) if *hash == hash_of_cause(cause) => true,
+            Some((_, env!("CARGO_PKG_VERSION"))) => false,
+            _ => {
+                key_of_text(&self.message)
+                    == key_of_text(&escaped(message.lines().next().unwrap_or_default()))
             }
-            _ => format!("it now fails none of {count} other starts"),
-        };
-        if known > 0 {
-            text = format!("{text}, apart from known causes in {known}");
         }
-        let doubt = match failed_starts {
-            _ if self.facts.as_ref().is_some_and(|it| faults_max < it.faults) => {
-                "its faults no longer all act"
-            }
-            _ if count < OTHER_STARTS => "some runs were not completed",
-            None => "it was saved without its rate",
-            Some(failed) if failed < OTHER_STARTS / 2 => "that rate was low",
-            Some(_) => return text,
-        };
-        format!("{text}. That shows little, because {doubt}: search again")
     }
-}
 
-/// The other starts of one line that have passed.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Passes {
-    count: usize,
-    /// Number of those with a known failure.
-    known: usize,
-    faults_max: usize,
-}
-
-impl Passes {
-    pub(crate) fn add(&mut self, outcome: &Outcome) {
-        self.count += 1;
-        self.known += outcome.report.diagnostics.known.failures().take(1).count();
-        self.faults_max = self.faults_max.max(outcome.report.fault_count);
+    /// Whether a run has failed with the saved cause.
+    pub(crate) fn is_back_in(&self, outcome: &Outcome) -> bool {
+        let first = outcome.cause().zip(outcome.failure().map(ToString::to_string));
+        first.is_some_and(|(cause, message)| self.is_cause(&cause, &message))
+            || outcome.report.other_tests.iter().any(|(cause, message, _)| self.is_cause(cause, message))
     }
-}
-
-/// The runs of a Compose file with the same faults, after other starts of the system. All lines have the same starts, so
-/// they can share snapshots.
-pub(crate) fn other_starts(replay: &Replay) -> Vec<Replay> {
-    let (outline, tape) = Outline::split(replay.tape.clone());
-    let starts = (1..).filter(|start| outline.start != Some(*start)).take(OTHER_STARTS);
-    let with_start =
-        |start| Replay { tape: Outline { start: Some(start), ..outline }.join(tape.clone()), ..*replay };
-    if replay.tape == Replay::without_faults().tape { Vec::new() } else { starts.map(with_start).collect() }
 }
 
 /// A sentence, if a run that has kept its tape has not used all decisions of its line.
@@ -247,5 +250,3 @@ static CPU: LazyLock<String> = LazyLock::new(|| {
     };
     format!("{} (model {})", field("model name"), field("model"))
 });
-
-pub(crate) const OTHER_STARTS: usize = 8;

@@ -10,7 +10,6 @@ use crate::campaign::FailedRun;
 use crate::campaign::environment::{Environment, TestName};
 use crate::campaign::fresh_process::FreshProcess;
 use crate::campaign::replay_line::Replay;
-use crate::campaign::replay_line::saved::OTHER_STARTS;
 use crate::campaign::run_twice::compare_with_repetitions;
 use crate::failure::Failure;
 use crate::kernel::trace::Keep;
@@ -110,8 +109,14 @@ pub(super) fn heading(run: &FailedRun) -> String {
         0 => "",
         _ => ": each fault is needed",
     };
-    let rate = run.facts.as_ref().and_then(|facts| facts.failed_starts);
-    let rate = rate.map(|count| format!("  the same faults fail {count} of {OTHER_STARTS} other starts\n"));
+    let rate = run.facts.as_ref().and_then(|facts| facts.similar);
+    let rate = rate.map(|it| {
+        format!(
+            "  {} of {} failed in the same way\n",
+            it.failed,
+            counted(it.runs.into(), "similar run", "similar runs")
+        )
+    });
     format!("{}, {change}{end}\n{}", run.name(), rate.unwrap_or_default())
 }
 

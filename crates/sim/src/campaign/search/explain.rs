@@ -26,6 +26,8 @@ pub(super) struct Causes {
     ordinary: usize,
     /// The runs with such a crash wait until the search is over.
     first_start: Vec<usize>,
+    /// The runs that this search has added to the regression file.
+    added: Vec<usize>,
     /// The lines of the regression file that this search repeats.
     pub(super) saved: Vec<Saved>,
     /// Number of causes when the results were last saved.
@@ -142,19 +144,35 @@ impl Campaign<'_> {
             if let Some(facts) = &mut run.facts {
                 facts.hash = format!("{:016x}", shrunk.hash);
                 facts.faults = shrunk.fault_count;
+                facts.effects.clone_from(&shrunk.effects);
                 facts.unshrunk = is_stop_requested();
             }
-            let (replay, cause) = (run.replay.clone(), run.cause.clone());
-            let has_rate = shrunk.is_compose && !run.is_without_faults;
             run.shrunk = Some(shrunk);
             self.save_change(index, file, &saved.replay);
-            if has_rate {
-                let rate = self.count_failed_starts(&replay, &cause);
-                self.report.failed[index].facts.iter_mut().for_each(|facts| facts.failed_starts = rate);
-                self.save_change(index, file, &replay);
-            }
+            self.save_rate(index, file, true);
         }
+        self.causes.added.retain(|other| *other != index);
+        self.causes.added.extend(file.filter(|_| !is_saved).map(|_| index));
         self.stopwatch.set_running(was_running);
+    }
+
+    /// Adds the runs after each find to its rate.
+    pub(super) fn complete_rates(&mut self) {
+        for index in std::mem::take(&mut self.causes.added) {
+            self.save_rate(index, self.plan.regressions.as_deref(), false);
+        }
+    }
+
+    fn save_rate(&mut self, index: usize, file: Option<&Path>, makes_runs: bool) {
+        let rate = self.measure_rate(index, makes_runs);
+        let run = &mut self.report.failed[index];
+        if let Some(facts) = &mut run.facts
+            && rate.map(|it| it.runs) > facts.similar.map(|it| it.runs)
+        {
+            facts.similar = rate;
+            let replay = run.replay.clone();
+            self.save_change(index, file, &replay);
+        }
     }
 
     /// Saves the failed run at `index`, whose line in the regression `file` was `before`.

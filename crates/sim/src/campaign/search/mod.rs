@@ -7,6 +7,7 @@ mod explain;
 pub(crate) mod outlines;
 mod saved;
 mod schedule;
+pub(crate) mod similar;
 mod steps;
 mod table;
 pub(crate) mod tally;
@@ -71,7 +72,8 @@ impl Prelude<'_> {
         let mut schedule =
             Schedule::new(master_seed, Some(Starts::new(master_seed, counts)), self.lengths.clone());
         schedule.facts.learn(&self.without_faults);
-        schedule.corpora.steps = steps::plan(&self.without_faults, &self.lengths);
+        schedule.corpora.steps =
+            steps::plan(&self.without_faults.parts, &self.without_faults.report.seen, &self.lengths);
         schedule
     }
 }
@@ -96,6 +98,7 @@ pub(crate) fn run_after(
         shard: prelude.as_ref().map_or((1, 1), |prelude| prelude.shard),
         cpu_time: Duration::ZERO,
         causes: Causes::default(),
+        fixes: saved::Fixes::new(prelude.as_ref().map(|it| &it.without_faults)),
         schedule: prelude.as_ref().map_or_else(
             || Schedule::new(plan.master_seed, None, Lengths::default()),
             |it| it.schedule(plan.master_seed),
@@ -105,6 +108,7 @@ pub(crate) fn run_after(
     with_watch(|| {
         let _is_stopped = campaign.run_all(prelude.map(|prelude| prelude.without_faults));
         campaign.explain_first_start_failures();
+        campaign.complete_rates();
     });
     campaign.report
 }
@@ -124,6 +128,7 @@ struct Campaign<'a> {
     /// The CPU time of the runs so far, without shrinking.
     cpu_time: Duration,
     causes: Causes,
+    fixes: saved::Fixes,
     schedule: Schedule,
 }
 
@@ -133,12 +138,13 @@ impl Campaign<'_> {
             let (outcome, cost) = timed(self.scenario, &replay.request(), true, self.plan.process.as_ref());
             return self.take(outcome, cost, replay, true);
         }
-        self.replay_regressions(start.as_ref())?;
+        let passed = self.replay_regressions()?;
         if let Some(outcome) = start {
             self.take_without_faults(outcome)?;
         }
         self.stopwatch.set_running(true);
         self.run_seeds()?;
+        self.recheck(&passed)?;
         if self.plan.has_baseline && self.report.is_compose() {
             self.take_without_faults(self.scenario.run(&Request::without_faults()))?;
         } else if self.plan.has_baseline && !self.causes.has_ordinary() && self.report.work.needs_baseline() {
@@ -217,6 +223,7 @@ impl Campaign<'_> {
                     if outcome.abandoned().is_none() {
                         self.schedule.learn(&replay, &outcome);
                     }
+                    self.fixes.ledger.add_searched(self.report.runs + 1, &replay, &outcome);
                     // The other runs with that start would only repeat its failure.
                     let is_start_broken = outcome.report.is_in_setup && replay.outline().start.is_some();
                     self.schedule

@@ -1,37 +1,52 @@
-//! Repeats the saved failures. A harmless change can make a line miss its bug, so one that passes also runs from other
-//! starts.
+//! Repeats the saved failures. A harmless change can make a line miss its bug, so one that passes also gets
+//! [similar runs](super::similar).
 
+use std::cell::OnceCell;
 use std::ops::ControlFlow;
 use std::path::Path;
-use std::sync::LazyLock;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::{Campaign, timed};
+use super::similar::ledger::Ledger;
+use super::similar::system::System;
+use super::similar::{Effort, Recheck, SavedResult, Similar};
+use super::{Campaign, Cost, timed};
 use crate::campaign::parallel::run_in_order;
 use crate::campaign::progress::Progress;
-use crate::campaign::replay_line::saved::{Passes, Saved, other_path, other_starts};
-use crate::campaign::replay_line::{Replay, regressions};
+use crate::campaign::replay_line::rate::Rate;
+use crate::campaign::replay_line::regressions;
+use crate::campaign::replay_line::saved::{Facts, Saved, other_path};
+use crate::failure::cause::DIVERGENCE;
 use crate::failure::limit::is_stop_requested;
-use crate::failure::note::NoteKind::SavedFailure;
+use crate::failure::note::NoteKind::{Detail, SavedFailure};
 use crate::run::request::{Outcome, Request};
 use crate::scenario::cluster::with_causes;
 
+/// The knowledge that the similar runs of all failures of a search share.
+pub(super) struct Fixes {
+    pub(super) ledger: Ledger,
+    /// A Rust test makes its run without faults only if it needs this.
+    system: OnceCell<System>,
+}
+
+impl Fixes {
+    pub(super) fn new(without_faults: Option<&Outcome>) -> Self {
+        Self {
+            ledger: Ledger::default(),
+            system: without_faults.map(System::of).map(OnceCell::from).unwrap_or_default(),
+        }
+    }
+}
+
 impl Campaign<'_> {
-    /// `without_faults` is that run, if it was made.
-    pub(super) fn replay_regressions(&mut self, without_faults: Option<&Outcome>) -> ControlFlow<()> {
+    /// Returns the lines of a Compose file that pass, each with the facts of its run.
+    pub(super) fn replay_regressions(&mut self) -> ControlFlow<(), Vec<(Saved, Facts)>> {
         let (plan, scenario, is_command) = (self.plan, self.scenario, self.is_command);
-        let Some(path) = &plan.regressions else { return ControlFlow::Continue(()) };
+        let Some(path) = &plan.regressions else { return ControlFlow::Continue(Vec::new()) };
         // Without its saved runs, a test would pass although a known bug is back.
         let all = regressions::read_lines(path)
             .unwrap_or_else(|error| panic!("{}: {}", path.display(), with_causes(&error)));
         let mut lines: Vec<Saved> = all.into_iter().skip(self.shard.0 - 1).step_by(self.shard.1).collect();
-        let members_of =
-            |outcome: &Outcome| outcome.summary.as_ref().map(|it| it.members.clone()).unwrap_or_default();
-        let members = LazyLock::new(|| {
-            without_faults.map_or_else(|| members_of(&scenario.run(&Request::without_faults())), members_of)
-        });
         for saved in &mut lines {
-            saved.adapt(|| members.clone());
+            saved.adapt(|| self.system().members.clone());
         }
         self.causes.saved.clone_from(&lines);
         let run = |index: usize| {
@@ -48,91 +63,85 @@ impl Campaign<'_> {
         let (progress, mut passed, mut flow) =
             (Progress::start(&plan.name), Vec::new(), ControlFlow::Continue(()));
         run_in_order(lines.len(), plan.jobs, run, |index, (outcome, cost)| {
-            let saved = &lines[index];
+            let saved = &lines[index].masked(&outcome);
             self.note_changes(path, saved, &outcome);
-            passed.extend(
-                (outcome.is_compose() && outcome.failure().is_none() && !saved.is_known_in(&outcome))
-                    .then_some(saved),
-            );
+            if outcome.is_compose() && outcome.failure().is_none() && !saved.is_known_in(&outcome) {
+                passed.extend(Facts::of(&outcome).map(|now| (saved.clone(), now)));
+            }
             flow = self.take(outcome, cost, &saved.replay, true);
             progress.report_saved("saved failures", index + 1, lines.len());
             if is_stop_requested() { ControlFlow::Break(()) } else { flow }
         });
         flow?;
-        self.try_other_starts(&passed)
-    }
-
-    /// `None` if a run was abandoned.
-    pub(super) fn count_failed_starts(&self, replay: &Replay, cause: &str) -> Option<usize> {
-        let (starts, scenario, mut count) = (other_starts(replay), self.scenario, Some(0));
-        let run = |index: usize| scenario.run(&Request { forbids_snapshot: true, ..starts[index].request() });
-        run_in_order(starts.len(), self.plan.jobs, run, |_, outcome| {
-            let fails = outcome.cause().is_some_and(|other| other == cause);
-            count = count.filter(|_| outcome.abandoned().is_none()).map(|count| count + usize::from(fails));
-            count.map_or(ControlFlow::Break(()), |_| ControlFlow::Continue(()))
-        });
-        count
+        ControlFlow::Continue(passed)
     }
 
     fn note_changes(&mut self, path: &Path, saved: &Saved, outcome: &Outcome) {
         let (path, seed) = (path.display(), saved.replay.seed);
+        // Similar runs make up for a change that lets the line of a Compose file pass.
+        let kind = if outcome.is_compose() && outcome.failure().is_none() { Detail } else { SavedFailure };
         if !outcome.fits(saved.replay.config) {
-            self.report.notes.push(SavedFailure.note(format!("{path}: the run of seed {seed} was saved with another test configuration, so it may no longer test its bug")));
+            self.report.notes.push(kind.note(format!("{path}: the run of seed {seed} was saved with another test configuration, so it may no longer test its bug")));
         }
         let other_path = other_path(&saved.replay, outcome)
             .filter(|_| !outcome.is_compose() && outcome.failure().is_none());
         for change in saved.changes(outcome).into_iter().chain(other_path) {
-            self.report.notes.push(SavedFailure.note(format!("{path}, seed {seed}: {change}")));
+            self.report.notes.push(kind.note(format!("{path}, seed {seed}: {change}")));
         }
     }
 
-    /// Only the first failure of each line counts as a run of the search.
-    fn try_other_starts(&mut self, lines: &[&Saved]) -> ControlFlow<()> {
-        let (plan, scenario) = (self.plan, self.scenario);
-        let starts =
-            |line: usize| other_starts(&lines[line].replay).into_iter().map(move |replay| (line, replay));
-        let mut runs: Vec<(usize, Replay)> = (0..lines.len()).flat_map(starts).collect();
-        runs.sort_by_cached_key(|(_, replay)| (replay.outline().start, replay.config));
-        let has_failed: Vec<AtomicBool> = lines.iter().map(|_| AtomicBool::new(false)).collect();
-        let is_open = |line: usize| !has_failed[line].load(Ordering::Relaxed);
-        let run = |index: usize| {
-            let (line, replay) = &runs[index];
-            (is_open(*line) && !is_stop_requested()).then(|| timed(scenario, &replay.request(), false, None))
-        };
-        let mut passes = vec![None::<Passes>; lines.len()];
-        let (progress, mut flow) = (Progress::start(&plan.name), ControlFlow::Continue(()));
-        run_in_order(runs.len(), plan.jobs, run, |index, result| {
-            let (line, replay) = &runs[index];
-            progress.report_saved("other starts of saved failures", index + 1, runs.len());
-            let Some((outcome, cost)) = result.filter(|_| is_open(*line)) else { return flow };
-            if outcome.failure().is_none() {
-                passes[*line].get_or_insert_default().add(&outcome);
-                return flow;
-            }
-            if outcome.abandoned().is_none() {
-                has_failed[*line].store(true, Ordering::Relaxed);
-                self.note_result(lines[*line], "its own run passes, but it fails from another start");
-            }
-            flow = self.take(outcome, cost, replay, true);
-            flow
+    /// Adds similar runs to those that the search has made. Only one that fails counts as a run of the search.
+    pub(super) fn recheck(&mut self, lines: &[(Saved, Facts)]) -> ControlFlow<()> {
+        let progress = Progress::start(&self.plan.name);
+        let mut rechecks = Vec::new();
+        let flow = lines.iter().enumerate().try_for_each(|(index, (saved, now))| {
+            let similar = Similar::new(self.scenario, self.plan.jobs, saved, now, self.system());
+            let effort = Effort::Needed(if self.has_found(saved) { 0 } else { NEW_RUNS_MAX });
+            let on_run = |_, _| progress.report_saved("saved failures searched again", index, lines.len());
+            let (recheck, failed) = similar.recheck(effort, &mut self.fixes.ledger, on_run);
+            rechecks.push(recheck);
+            failed.map_or(ControlFlow::Continue(()), |(replay, outcome)| {
+                self.take(outcome, Cost::default(), &replay, true)
+            })
         });
-        flow?;
-        for (line, passes) in passes.into_iter().enumerate().filter(|(line, _)| is_open(*line)) {
-            let text =
-                passes.map_or_else(|| "it now passes".to_owned(), |passes| lines[line].pass_text(passes));
-            self.note_result(lines[line], &text);
+        for ((saved, _), recheck) in lines.iter().zip(rechecks) {
+            let recheck = Recheck { is_back: self.has_found(saved), ..recheck };
+            let message = if saved.message.is_empty() {
+                format!("seed {}", saved.replay.seed)
+            } else {
+                saved.message.clone()
+            };
+            if !self.is_command && !recheck.is_back && !recheck.is_enough() {
+                self.report
+                    .notes
+                    .push(SavedFailure.note(format!("saved failure ({message}): {UNCONFIRMED}")));
+            }
+            let id = saved.facts.as_ref().and_then(|facts| facts.cause.clone());
+            self.report.saved_results.push(SavedResult { message, id, recheck });
         }
         flow
     }
 
-    fn note_result(&mut self, saved: &Saved, result: &str) {
-        let name = if saved.message.is_empty() {
-            format!("seed {}", saved.replay.seed)
-        } else {
-            saved.message.chars().take(MESSAGE_LETTERS_MAX).collect()
-        };
-        self.report.notes.push(SavedFailure.note(format!("saved failure ({name}): {result}")));
+    /// The rate of the failed run at `index`, if it is that of a Compose file.
+    pub(super) fn measure_rate(&mut self, index: usize, makes_runs: bool) -> Option<Rate> {
+        let run = &self.report.failed[index];
+        // A single run does not show a divergence.
+        let facts = run.facts.as_ref().filter(|it| it.effects.is_some() && run.cause != DIVERGENCE)?;
+        let similar = Similar::new(self.scenario, self.plan.jobs, &run.saved(), facts, self.system());
+        similar.rate(&run.cause, run.number.unwrap_or(self.report.runs), makes_runs, &mut self.fixes.ledger)
+    }
+
+    fn has_found(&self, saved: &Saved) -> bool {
+        let first = self.report.failed.iter().map(|run| (&run.cause, &run.failures[0]));
+        let others = self.report.other_tests.iter().map(|(cause, test)| (cause, &test.failure));
+        first.chain(others).any(|(cause, failure)| saved.is_cause(cause, &failure.to_string()))
+    }
+
+    fn system(&self) -> &System {
+        self.fixes.system.get_or_init(|| System::of(&self.scenario.run(&Request::without_faults())))
     }
 }
 
-const MESSAGE_LETTERS_MAX: usize = 100;
+const UNCONFIRMED: &str = "its run passes, but this does not confirm the fix: search for longer";
+/// For each saved failure that passes.
+const NEW_RUNS_MAX: usize = 8;

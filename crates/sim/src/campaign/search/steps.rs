@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::outlines::{Length, Lengths};
 use crate::kernel::NodeId;
-use crate::kernel::coverage::Step;
+use crate::kernel::coverage::{Seen, Step};
 use crate::kernel::trace::DiskOperation::{Open, Other, Remove, Rename, Resize, Sync, SyncDir, Write};
 use crate::kernel::triggers::DiskCalls;
 use crate::run::outline::quiet_time;
-use crate::run::request::Outcome;
+use crate::scenario::faults::plan::Parts;
 
 pub(super) struct PlannedStep {
     pub(super) node: NodeId,
@@ -18,12 +18,10 @@ pub(super) struct PlannedStep {
 }
 
 /// Each cluster has each sequence once. The calls that publish or destroy data come first, and then the rarest.
-pub(super) fn plan(without_faults: &Outcome, lengths: &Lengths) -> Vec<PlannedStep> {
+pub(super) fn plan(parts: &Parts, seen: &Seen, lengths: &Lengths) -> Vec<PlannedStep> {
     let mut ranked = Vec::new();
-    for cluster in &without_faults.parts.clusters {
-        let steps = || {
-            without_faults.report.seen.steps.iter().flatten().filter(|((node, _), _)| cluster.contains(node))
-        };
+    for cluster in &parts.clusters {
+        let steps = || seen.steps.iter().flatten().filter(|((node, _), _)| cluster.contains(node));
         let total = steps().map(|(_, step)| step.count).sum::<u64>() / cluster.len() as u64;
         let mut planned = BTreeSet::new();
         for (&(node, calls), step) in steps() {

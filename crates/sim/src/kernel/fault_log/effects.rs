@@ -43,6 +43,11 @@ impl Effect {
         Self::Disk,
     ];
 
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        let others = [Self::FailedSync, Self::FullDisk, Self::FlippedBit, Self::LostDisk, Self::NewAddress];
+        Self::OF_PRESETS.iter().copied().chain(others)
+    }
+
     /// Its name in reports, and in a Compose file.
     pub const fn name(self) -> &'static str {
         match self {

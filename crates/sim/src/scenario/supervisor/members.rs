@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use samestep_provider_traits::workload::Role;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::kernel::NodeId;
 use crate::random::choice::{ChoiceKey, Choices, Tape};
 use crate::random::setup_sites::{MEMBERS, key};
 use crate::scenario::Test;
@@ -35,6 +36,10 @@ impl Members {
         let mut test = Test::new(Choices::drawn(0));
         define(&mut test);
         Self::of(&test.members)
+    }
+
+    pub(crate) fn node_of(&self, name: &str) -> Option<NodeId> {
+        (0..).map(NodeId).zip(&self.services).find(|(_, other)| *other == name).map(|(node, _)| node)
     }
 
     /// The entries that give a run these members. Each has a hash of a name, and then one bit for a server.

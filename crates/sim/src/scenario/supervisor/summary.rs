@@ -33,6 +33,15 @@ pub(crate) struct Summary {
     pub(crate) images: BTreeMap<String, String>,
 }
 
+impl Summary {
+    /// Each kind of fault that has acted, with its service.
+    pub(crate) fn acted(&self) -> impl Iterator<Item = (&str, Effect)> {
+        self.effects.iter().flat_map(|(service, effects)| {
+            effects.iter().filter(|(_, has_acted)| *has_acted).map(|(effect, _)| (service.as_str(), *effect))
+        })
+    }
+}
+
 impl Supervisor {
     /// Connects the supervisor to a world whose nodes will be `members`.
     pub(crate) fn attach(

@@ -1,0 +1,92 @@
+//! States the evidence about saved failures whose own runs pass. No number of runs proves a fix, so no text claims one.
+
+use samestep_sim::command::{ExplainedRun, Note, NoteKind, Recheck, SavedResult};
+
+use crate::terminal::counted;
+
+/// The last line of a replay whose similar `run` did not pass. A line without its comment has no saved cause.
+pub(crate) fn failure_text(recheck: &Recheck, run: &ExplainedRun, has_saved_cause: bool) -> String {
+    let event = match recheck.is_back {
+        _ if run.is_abandoned => "a run was abandoned",
+        _ if !has_saved_cause => "a failure appeared",
+        true => "the saved cause came back",
+        false => "a failure with a different cause appeared",
+    };
+    let runs = counted(recheck.runs, "similar run");
+    format!("The saved run passes, but {event} after {runs}. The report above shows that run.\n")
+}
+
+/// The last lines of a replay that passes. `replayer` is the command that repeats it, and `searcher` the one for a search.
+pub(crate) fn pass_text(recheck: &Recheck, replayer: &str, searcher: &str) -> String {
+    let evidence = format!("The failure {}\n", evidence(recheck));
+    let Some(doubt) = doubt(recheck) else { return evidence };
+    let command = match recheck.runs_needed() {
+        // Not each of the further runs will count.
+        Some(runs) => format!("{replayer} --runs {}", (runs + runs / 4).next_multiple_of(16)),
+        None => format!("{searcher} --time 30m"),
+    };
+    format!("{evidence}{doubt} For a longer search, run:\n  {command}\n")
+}
+
+/// One summary of the saved failures of a search, and a detail for each if there are several.
+pub(crate) fn notes(results: &[SavedResult]) -> Vec<Note> {
+    let absent: Vec<&SavedResult> = results.iter().filter(|it| !it.recheck.is_back).collect();
+    let unconfirmed = absent.iter().filter(|it| !it.recheck.is_enough()).count();
+    let mut sentences = Vec::new();
+    let mut notes = Vec::new();
+    if absent.len() < results.len() {
+        let failures = counted(results.len() - absent.len(), "saved failure");
+        sentences.push(format!("{failures} passed in the saved run, but came back in another run."));
+    }
+    if let [only] = absent[..] {
+        sentences.push(result_text(only));
+    } else if let Some(fewest) = absent.iter().map(|it| it.recheck.runs).min() {
+        let runs = counted(fewest, "similar run");
+        sentences
+            .push(format!("{} saved failures did not come back, each in at least {runs}.", absent.len()));
+        sentences.push(match unconfirmed {
+            0 => "An unchanged bug would have appeared with a probability of 95 %.".to_owned(),
+            count => format!("For {count} of them, this does not confirm the fix: --verbose says why."),
+        });
+        notes.extend(absent.iter().map(|it| NoteKind::Detail.note(result_text(it))));
+    }
+    sentences.extend((unconfirmed > 0).then(|| LONGER_SEARCH.to_owned()));
+    notes.extend((!sentences.is_empty()).then(|| NoteKind::SavedFailure.note(sentences.join(" "))));
+    notes
+}
+
+fn result_text(SavedResult { message, recheck, .. }: &SavedResult) -> String {
+    let name: String = message.chars().take(MESSAGE_LETTERS_MAX).collect();
+    let doubt = doubt(recheck).map(|doubt| format!(" {doubt}")).unwrap_or_default();
+    format!("The saved failure ({name}) {}{doubt}", evidence(recheck))
+}
+
+/// Continues a sentence whose subject is the failure.
+fn evidence(recheck: &Recheck) -> String {
+    let part = (recheck.counted < recheck.runs)
+        .then(|| format!(", of which {} counted as evidence", recheck.counted));
+    let before = recheck.before.map(|rate| {
+        format!(" Before your change, {} of {} failed.", rate.failed, counted(rate.runs.into(), "such run"))
+    });
+    let runs = counted(recheck.runs, "similar run");
+    format!("did not come back in {runs}{}.{}", part.unwrap_or_default(), before.unwrap_or_default())
+}
+
+/// `None` if an unchanged bug would have appeared.
+fn doubt(recheck: &Recheck) -> Option<String> {
+    let reason = match recheck.before {
+        _ if recheck.is_enough() => return None,
+        _ if recheck.failed > recheck.runs / 2 => "other failures, known or not, have ended most runs",
+        None => "the failure was saved without its rate",
+        Some(rate) if rate.failed == 0 => "such runs did not show the failure before either",
+        Some(_) if recheck.counted == 0 && recheck.runs >= TRIALS_MIN => "its faults no longer act",
+        Some(_) => "the runs are too few",
+    };
+    Some(format!("This does not confirm the fix, because {reason}."))
+}
+
+const LONGER_SEARCH: &str =
+    "For a longer search, pass the whole line from sim-regressions/ to `samestep replay`.";
+/// Fewer runs can all lack a fault by chance.
+const TRIALS_MIN: usize = 8;
+const MESSAGE_LETTERS_MAX: usize = 100;

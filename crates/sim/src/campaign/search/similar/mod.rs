@@ -1,0 +1,269 @@
+//! Checks a fix by searching for its bug again.
+//!
+//! A saved run names its faults by their positions, so almost any change of the program can make it pass. A *similar run*
+//! keeps only the strategy or the kinds of faults, the victim, the length and the settings. A new seed draws its start,
+//! the moments of its faults and its thread schedule. The same mix of such runs gives the rate of a failure when it is
+//! saved, and the evidence after a change.
+
+mod kind;
+pub(crate) mod ledger;
+mod sampler;
+mod story;
+pub(crate) mod system;
+
+use std::ops::ControlFlow;
+
+use crate::campaign::replay_line::Replay;
+use crate::campaign::replay_line::rate::Rate;
+use crate::campaign::replay_line::saved::{Facts, Saved};
+use crate::kernel::NodeId;
+use crate::run::request::{Outcome, Scenario};
+use crate::scenario::version::Version;
+use kind::Kind;
+use ledger::Ledger;
+use sampler::{Sample, Sampler};
+use story::Story;
+use system::System;
+
+/// The similar runs of one saved failure of a Compose file.
+pub(crate) struct Similar<'a> {
+    scenario: &'a dyn Scenario,
+    jobs: usize,
+    saved: Replay,
+    rate: Option<Rate>,
+    /// That of the present test, with the saved date.
+    config: u64,
+    story: Story,
+    /// The runs have these in turn.
+    kinds: Vec<Kind>,
+    has_faults: bool,
+}
+
+/// The similar runs of a saved failure whose own run passes.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
+pub struct Recheck {
+    /// Their number.
+    pub runs: usize,
+    /// Number of those that are evidence: they had a new seed, had the faults of the story, and had no failure.
+    pub counted: usize,
+    /// Number of those with a failure, known or not.
+    pub failed: usize,
+    /// Whether a run has failed with the saved cause.
+    pub is_back: bool,
+    /// The rate of the failure when it was saved.
+    pub before: Option<Rate>,
+}
+
+/// A line of the regression file whose own run has passed in a search.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+pub struct SavedResult {
+    /// The first line of its failure.
+    pub message: String,
+    /// The hash of its cause, if the line has that.
+    pub id: Option<String>,
+    /// Its similar runs.
+    #[serde(flatten)]
+    pub recheck: Recheck,
+}
+
+/// The number of similar runs after a change.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Effort {
+    /// As many as the saved rate needs, of which at most this many are new.
+    Needed(usize),
+    Exactly(usize),
+}
+
+impl Recheck {
+    /// Whether an unchanged bug would have appeared with a probability of 95 %.
+    pub fn is_enough(&self) -> bool {
+        self.before.and_then(Rate::runs_needed).is_some_and(|needed| self.counted >= needed)
+    }
+
+    /// An estimate of the number of runs that are [enough](Self::is_enough). `None` if no number is.
+    pub fn runs_needed(&self) -> Option<usize> {
+        self.before?.runs_needed()?.saturating_mul(self.runs).checked_div(self.counted)
+    }
+
+    /// The number of runs to make before the next decision.
+    fn runs_missing(&self, effort: Effort) -> usize {
+        let goal = match (effort, self.before.map(Rate::runs_needed)) {
+            (Effort::Exactly(runs), _) => runs,
+            (_, Some(needed)) if self.counted > 0 => {
+                let missing = needed.unwrap_or(RUNS_MAX).saturating_sub(self.counted);
+                (self.runs + missing).clamp(RUNS_MIN, RUNS_MAX)
+            }
+            _ => RUNS_MIN,
+        };
+        goal.saturating_sub(self.runs).min(RUNS_MAX)
+    }
+}
+
+impl<'a> Similar<'a> {
+    /// `now` has the facts of a repetition of the saved run. They name its nodes, and complete the facts of an old line.
+    pub(crate) fn new(
+        scenario: &'a dyn Scenario,
+        jobs: usize,
+        saved: &Saved,
+        now: &Facts,
+        system: &System,
+    ) -> Self {
+        let then = saved.facts.as_ref().filter(|it| it.effects.is_some()).unwrap_or(now);
+        let current = |node: NodeId| system.members.node_of(now.members.services.get(node.0 as usize)?);
+        let node_of = |name: &str| current(then.members.node_of(name)?);
+        let story = Story::new(&then.effects.clone().unwrap_or_default(), node_of, system);
+        let own = Kind::of(&saved.replay, &system.parts).moved(current);
+        Self {
+            scenario,
+            jobs,
+            saved: saved.replay.clone(),
+            rate: then.similar,
+            config: Version::with_date_of(system.config, saved.replay.config),
+            kinds: own.mix(&story, then.faults, system),
+            has_faults: then.faults > 0,
+            story,
+        }
+    }
+
+    /// Measures how often the runs fail with `cause`, from the ledger alone unless `makes_runs`. The search found the cause in run
+    /// number `found_in`. That run has failed and the earlier ones have not, so they are no fair sample.
+    pub(crate) fn rate(
+        &self,
+        cause: &str,
+        found_in: usize,
+        makes_runs: bool,
+        ledger: &mut Ledger,
+    ) -> Option<Rate> {
+        let mut sampler =
+            Sampler::new(self, ledger, found_in + 1, if makes_runs { RATE_RUNS_MAX } else { 0 });
+        let mut rate = Rate::default();
+        for round in 1..=RUNS_MAX / ROUND {
+            let flow = sampler.next(ROUND, |Sample { entry, run, .. }| {
+                if run.is_some_and(|(_, outcome)| outcome.abandoned().is_some()) {
+                    return ControlFlow::Break(());
+                }
+                let has_failed = entry.causes.iter().any(|it| it == cause);
+                rate.failed += u8::from(has_failed);
+                rate.runs += u8::from(
+                    has_failed || (!entry.has_known_cause && self.story.is_tried_by(&entry.effects)),
+                );
+                ControlFlow::Continue(())
+            });
+            if flow.is_break() || is_precise(rate) || (makes_runs && !is_worth_more_runs(rate, round * ROUND))
+            {
+                break;
+            }
+        }
+        (rate.runs > 0).then_some(rate)
+    }
+
+    /// Searches for the failure again. Stops at the first new run that fails or is abandoned, and returns it. `on_run` gets the
+    /// numbers of the runs so far and of the planned ones.
+    pub(crate) fn recheck(
+        &self,
+        effort: Effort,
+        ledger: &mut Ledger,
+        on_run: impl Fn(usize, usize),
+    ) -> (Recheck, Option<(Replay, Outcome)>) {
+        let (Effort::Needed(budget) | Effort::Exactly(budget)) = effort;
+        let mut sampler = Sampler::new(self, ledger, 0, budget);
+        sampler.probes_max = match self.rate.and_then(Rate::runs_needed).unwrap_or(usize::MAX) {
+            needed if needed > RUNS_MAX && self.kinds[0].has_stalls => RUNS_MAX / 2,
+            needed if needed > RUNS_MIN && self.has_faults => PROBES,
+            _ => 0,
+        };
+        let mut recheck = Recheck { before: self.rate, ..Recheck::default() };
+        let mut failed = None;
+        loop {
+            let flow = sampler.next(recheck.runs_missing(effort), |Sample { entry, is_probe, run }| {
+                failed = run.filter(|(_, outcome)| outcome.failure().is_some());
+                let has_passed = entry.causes.is_empty() && !entry.has_known_cause;
+                recheck.runs += 1;
+                recheck.counted +=
+                    usize::from(has_passed && !is_probe && self.story.is_tried_by(&entry.effects));
+                recheck.failed += usize::from(!has_passed);
+                on_run(recheck.runs, recheck.runs + recheck.runs_missing(effort));
+                if failed.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            });
+            if flow.is_break() {
+                return (recheck, failed);
+            }
+        }
+    }
+}
+
+/// Whether a better rate would save no run of a replay.
+fn is_precise(rate: Rate) -> bool {
+    rate.failed >= FAILURES_MIN && rate.runs_needed().is_some_and(|needed| needed <= RUNS_MIN)
+}
+
+/// After its first 16 runs, a measurement goes on only until a plain replay can confirm a fix.
+fn is_worth_more_runs(rate: Rate, made: usize) -> bool {
+    let can_confirm = rate.runs_needed().is_some_and(|needed| needed <= RUNS_MAX);
+    usize::from(rate.failed) >= made / RARE_ONE_IN && (made < RUNS_MIN || !can_confirm)
+}
+
+/// A wrong fix often only lowers the rate, so even a frequent failure gets this many runs.
+const RUNS_MIN: usize = 16;
+pub(crate) const RUNS_MAX: usize = 64;
+/// This many runs in a row have about the whole mix.
+const ROUND: usize = 4;
+const RATE_RUNS_MAX: usize = 32;
+/// A failure in fewer than one of this many runs is too rare to measure.
+const RARE_ONE_IN: usize = 8;
+/// The probes of a failure that is rare, or has no rate.
+const PROBES: usize = 4;
+const FAILURES_MIN: u8 = 3;
+
+#[cfg(test)]
+mod tests {
+    use super::{Effort, RUNS_MAX, Rate, Recheck, is_precise, is_worth_more_runs};
+
+    #[test]
+    fn a_replay_makes_the_runs_that_its_rate_needs() {
+        // Each case has the rate, the runs per counted one, the runs that are made, and whether they are enough.
+        for (before, one_in, runs, is_enough) in [
+            (Some((4, 4)), 1, 16, true),
+            (Some((4, 16)), 1, 32, true),
+            (Some((4, 8)), 2, 28, true),
+            (Some((2, 16)), 1, 64, false),
+            (Some((0, 8)), 1, 64, false),
+            (Some((4, 4)), usize::MAX, 16, false),
+            (None, 1, 16, false),
+        ] {
+            let before = before.map(|(failed, runs)| Rate { failed, runs });
+            let mut recheck = Recheck { before, ..Recheck::default() };
+            while let missing @ 1.. = recheck.runs_missing(Effort::Needed(RUNS_MAX)) {
+                recheck.runs += missing;
+                recheck.counted = recheck.runs / one_in;
+            }
+            assert_eq!((recheck.runs, recheck.is_enough()), (runs, is_enough), "{before:?}");
+        }
+    }
+
+    /// The measurement stops when it likes its result. This sums all its outcomes, to show that the estimate stays cautious.
+    #[test]
+    fn an_unchanged_bug_seldom_counts_as_confirmed() {
+        for chance in (1..50).map(|percent| f64::from(percent) / 100.0) {
+            let mut by_failures = vec![1.0];
+            let mut risk = 0.0;
+            for runs in 1..=32 {
+                let before = [&[0.0], &by_failures[..], &[0.0]].concat();
+                by_failures = before.windows(2).map(|it| it[0] * chance + it[1] * (1.0 - chance)).collect();
+                for (failed, share) in
+                    (0..).zip(&mut by_failures).filter(|(_, it)| runs % 4 == 0 && **it > 0.0)
+                {
+                    let rate = Rate { failed, runs };
+                    if runs == 32 || is_precise(rate) || !is_worth_more_runs(rate, runs.into()) {
+                        let miss =
+                            rate.runs_needed().map_or(0.0, |it| (1.0 - chance).powi(it.try_into().unwrap()));
+                        risk += std::mem::take(share) * miss;
+                    }
+                }
+            }
+            assert!(risk < 0.05, "{risk} at {chance}");
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Makes the similar runs of one saved failure.
+
+use std::ops::ControlFlow;
+
+use super::kind::Kind;
+use super::ledger::{Entry, Ledger};
+use super::{ROUND, Similar};
+use crate::campaign::parallel::run_in_order;
+use crate::campaign::replay_line::Replay;
+use crate::campaign::search::code_sites::SiteCorpus;
+use crate::failure::limit::is_stop_requested;
+use crate::random::choice::{Tape, code_key};
+use crate::random::stream::Stream;
+use crate::run::outline::Outline;
+use crate::run::request::Outcome;
+use crate::scenario::faults::strategy::Strategy;
+
+pub(super) struct Sampler<'a> {
+    similar: &'a Similar<'a>,
+    ledger: &'a mut Ledger,
+    /// The runs of the ledger that this sample has not used yet.
+    unused: Ledger,
+    first: usize,
+    /// Each second run is a [probe](Self::probe), up to this number.
+    pub(super) probes_max: usize,
+    /// Number of new runs that may still be made.
+    budget: usize,
+    drawn: usize,
+    probes: usize,
+    /// A compiler moves code sites, so each sample surveys the program again.
+    sites: Option<SiteCorpus>,
+}
+
+pub(super) struct Sample {
+    pub(super) entry: Entry,
+    pub(super) is_probe: bool,
+    /// `None` if the ledger had the run.
+    pub(super) run: Option<(Replay, Outcome)>,
+}
+
+enum Slot {
+    Earlier(Entry),
+    /// A probe has no kind.
+    New(Option<Kind>, Replay),
+}
+
+impl<'a> Sampler<'a> {
+    /// Makes at most `budget` new runs. Reuses the runs of the search from number `first` on.
+    pub(super) fn new(similar: &'a Similar<'a>, ledger: &'a mut Ledger, first: usize, budget: usize) -> Self {
+        let unused = ledger.select(&similar.kinds, first);
+        Self { similar, ledger, unused, first, probes_max: 0, budget, drawn: 0, probes: 0, sites: None }
+    }
+
+    /// Passes up to `count` further runs to `take`. Returns `Break` if `take` does, or if no more runs may be made.
+    pub(super) fn next(
+        &mut self,
+        count: usize,
+        mut take: impl FnMut(Sample) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        let Similar { scenario, jobs, .. } = *self.similar;
+        // Each round of stalls learns from the one before.
+        let count = if self.similar.kinds[0].has_stalls { count.min(ROUND) } else { count };
+        let slots: Vec<Slot> = std::iter::from_fn(|| self.slot()).take(count).collect();
+        let run = |index: usize| match &slots[index] {
+            Slot::New(_, replay) if !is_stop_requested() => Some(scenario.run(&replay.request())),
+            _ => None,
+        };
+        let mut flow = ControlFlow::Break(());
+        run_in_order(slots.len(), jobs, run, |index, outcome| {
+            flow = match (&slots[index], outcome.filter(|_| !is_stop_requested())) {
+                (Slot::Earlier(entry), _) => {
+                    take(Sample { entry: entry.clone(), is_probe: false, run: None })
+                }
+                (Slot::New(kind, replay), Some(outcome)) => {
+                    take(self.learn(kind.as_ref(), (replay.clone(), outcome)))
+                }
+                (Slot::New(..), None) => ControlFlow::Break(()),
+            };
+            flow
+        });
+        flow
+    }
+
+    fn slot(&mut self) -> Option<Slot> {
+        if self.probes < self.probes_max
+            && self.budget > 0
+            && self.probes <= self.drawn
+            && let Some(probe) = self.probe()
+        {
+            self.probes += 1;
+            self.budget -= 1;
+            return Some(Slot::New(None, probe));
+        }
+        let kind = &self.similar.kinds[self.drawn % self.similar.kinds.len()];
+        let slot = if let Some(entry) = self.unused.take(kind) {
+            Slot::Earlier(entry)
+        } else {
+            self.budget = self.budget.checked_sub(1)?;
+            let sites = match kind.assignment.map(|it| it.strategy) {
+                _ if !kind.has_stalls || !self.sites().has_sites() => None,
+                Some(Strategy::StallCrashes) => self.sites().choose_with_crashes().map(|(_, sites)| sites),
+                _ => self.sites().choose(),
+            };
+            Slot::New(Some(kind.clone()), self.new_run(kind, sites.unwrap_or_default()))
+        };
+        self.drawn += 1;
+        Some(slot)
+    }
+
+    fn new_run(&self, kind: &Kind, sites: Tape) -> Replay {
+        let seed =
+            Stream::from_seed(self.similar.saved.seed).fork("similar").nth((self.drawn + self.probes) as u64);
+        Replay { seed, config: Some(self.similar.config), tape: kind.tape(sites) }
+    }
+
+    /// A run that stays close to the saved one: it stalls near the saved code sites, or has the saved decisions after
+    /// another start. It can show a rare bug. Its pass is no evidence, because one change can make all probes miss.
+    fn probe(&mut self) -> Option<Replay> {
+        let Similar { saved, kinds, .. } = self.similar;
+        let (outline, tape) = Outline::split(saved.tape.clone());
+        if kinds[0].has_stalls {
+            let count = 2 << (self.probes % 4);
+            let sites = self.sites().near(&tape?, count)?;
+            return Some(self.new_run(&kinds[0], sites));
+        }
+        let start = self.probes as u64 + 1;
+        Some(Replay { tape: Outline { start: Some(start), ..outline }.join(tape), ..*saved })
+    }
+
+    fn sites(&mut self) -> &mut SiteCorpus {
+        let Similar { scenario, saved, .. } = self.similar;
+        let sites = self.sites.get_or_insert_with(|| {
+            let mut plain = saved.clone();
+            plain.tape.iter_mut().for_each(|tape| tape.retain(|key, _| *key < code_key(0)));
+            let mut sites = SiteCorpus::new(saved.seed);
+            sites.learn(&plain, &scenario.run(&plain.request()).report);
+            sites
+        });
+        sites.survey(*scenario, self.drawn.max(ROUND));
+        sites
+    }
+
+    fn learn(&mut self, kind: Option<&Kind>, mut run: (Replay, Outcome)) -> Sample {
+        if let Some(sites) = self.sites.as_mut().filter(|_| run.1.abandoned().is_none()) {
+            let excused =
+                run.1.failure().and_then(|_| sites.excuse(self.similar.scenario, &run.0, &run.1, true));
+            run = excused.unwrap_or(run);
+            sites.learn(&run.0, &run.1.report);
+        }
+        let entry = Entry::of(self.first, &run.1);
+        if let Some(kind) = kind.filter(|_| run.1.abandoned().is_none()) {
+            self.ledger.add(kind.clone(), entry.clone());
+        }
+        Sample { entry, is_probe: kind.is_none(), run: Some(run) }
+    }
+}
