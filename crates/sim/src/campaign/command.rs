@@ -322,7 +322,7 @@ impl ExplainedRun {
         let written = directory.and_then(|path| write_failure(self.directory.insert(path), &files));
         written
             .inspect_err(|error| {
-                _ = writeln!(self.text, "  cannot write to {}: {error}", output.directory.display())
+                _ = writeln!(self.text, "  cannot write to {}: {error}", output.directory.display());
             })
             .is_ok()
     }

@@ -55,6 +55,8 @@ fn requests(
     let outcome = scenario.run(&Request::of_seed(7));
     let run = FailedRun {
         facts: None,
+        number: None,
+        awaits_shrinking: false,
         found: Replay::of_seed(0),
         is_abandoned: false,
         is_saved: false,
@@ -66,6 +68,7 @@ fn requests(
         inputs: Inputs::default(),
         cause: outcome.cause().unwrap(),
         failures: outcome.report.failures,
+        label: outcome.report.label,
         is_first: true,
         is_without_faults: false,
     };

@@ -51,6 +51,7 @@ enum Progress {
 
 impl Rules {
     /// Returns whether the current stage is complete. A violation of the first two rules has the index of its process.
+    #[expect(clippy::result_large_err, reason = "a violation ends its run")]
     pub(super) fn judge(&self, now: Duration) -> Result<bool, (Violation, Option<usize>)> {
         for (index, process) in self.processes.iter().enumerate() {
             if let Some(violation) = self.violation_of(process) {
