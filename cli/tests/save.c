@@ -4,9 +4,10 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
+#include <utime.h>
 
-enum { LENGTH = 10000 };
-static char bytes[LENGTH];
+enum { LENGTH = 10000, LONG_LENGTH = 40 * 4096 };
+static char bytes[LONG_LENGTH];
 static int file;
 
 #define STEP(name, succeeds) \
@@ -19,6 +20,9 @@ static int perform(const char *step) {
     STEP("temporary", (file = creat("data.new", 0644)) >= 0);
     STEP("write", write(file, bytes, LENGTH) == LENGTH);
     STEP("write-some", write(file, bytes, LENGTH) > 0);
+    STEP("write-long", write(file, bytes, LONG_LENGTH) == LONG_LENGTH);
+    STEP("resize", ftruncate(file, LENGTH) == 0);
+    STEP("touch", utime("data", 0) == 0);
     STEP("store", memset(mmap(0, LENGTH, PROT_WRITE, MAP_SHARED, file, 0), 'n', LENGTH) != 0);
     STEP("fsync", fsync(file) == 0);
     STEP("fdatasync", fdatasync(file) == 0);
@@ -33,7 +37,7 @@ static int perform(const char *step) {
 }
 
 int main(int argc, char **argv) {
-    memset(bytes, 'n', LENGTH);
+    memset(bytes, 'n', LONG_LENGTH);
     for (int index = 1; index < argc; index++)
         if (!perform(argv[index])) return 1;
     return 0;

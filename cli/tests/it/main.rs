@@ -4,6 +4,7 @@ mod abandoned;
 mod assertions;
 mod broken_examples;
 mod crash;
+mod crash_replays;
 mod debugger;
 mod disks;
 mod exits;

@@ -1,0 +1,32 @@
+//! Failures that a released `samestep crash` has saved.
+
+use std::fs;
+
+use samestep_test_support::{c, require};
+
+use crate::project::Project;
+
+/// Each has calls that shift the numbers in its replay line: they set a time, or write into a hole.
+#[test]
+fn a_saved_failure_of_each_fault_replays_the_same_crash() {
+    let project = require!(Project::new(""));
+    project.write("data", &"o".repeat(40 * 4096));
+    project.write("torn", &("n".repeat(10 * 4096) + &"o".repeat(4096) + &"n".repeat(29 * 4096)));
+    c::compile(&project.path(""), "save", include_str!("../save.c"), &[]);
+    // The headline, the fault, and the lost and kept ranges.
+    let facts = |story: &str| -> Vec<String> {
+        let is_fact = |line: &&str| {
+            !line.starts_with(' ') || ["fault:", "lost:", "kept:"].iter().any(|it| line.contains(it))
+        };
+        story.lines().filter(is_fact).map(str::to_owned).collect()
+    };
+    for name in ["kill", "power-cut", "far-power-cut", "full-disk", "full-disk-before-a-hole"] {
+        let golden = |file| fs::read_to_string(format!("tests/golden/crash/{name}/{file}")).unwrap();
+        project.write("sim-failures/1/project.json", &golden("project.json"));
+        let output = project.command("replay sim-failures/1").output().unwrap();
+        let [story, warnings] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+        assert_eq!(output.status.code(), Some(1), "{name}: {warnings}{story}");
+        assert_eq!(facts(&story), facts(&golden("report.txt")), "{name}");
+        assert_eq!(warnings, "", "{name}");
+    }
+}
