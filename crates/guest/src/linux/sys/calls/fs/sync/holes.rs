@@ -26,11 +26,18 @@ pub(super) fn punch(file: FileId, start: u64, end: u64) -> Result<(), Errno> {
     };
     let end = end.min(stat(file)?.length);
     for window in windows_with_data(handle, start, end)? {
-        let offset = start.max(window);
-        let mut bytes = read_disk(handle, Some(offset), (end.min(window + WINDOW_BYTES) - offset) as usize)?;
-        if bytes.iter().any(|byte| *byte != 0) {
-            bytes.fill(0);
-            write(file, Data::Kernel(&bytes), Some(offset), 0)?;
+        let mut offset = start.max(window);
+        let bytes = read_disk(handle, Some(offset), (end.min(window + WINDOW_BYTES) - offset) as usize)?;
+        // A page of zeros may be a hole already, and a write to it would fail on a full disk.
+        let (first, rest) = bytes.split_at(bytes.len().min(PAGE_BYTES - offset as usize % PAGE_BYTES));
+        let pages: Vec<&[u8]> = [first].into_iter().chain(rest.chunks(PAGE_BYTES)).collect();
+        let has_data = |page: &[u8]| page.iter().any(|byte| *byte != 0);
+        for run in pages.chunk_by(|one, next| has_data(one) == has_data(next)) {
+            let length = run.iter().map(|page| page.len()).sum();
+            if has_data(run[0]) {
+                write(file, Data::Kernel(&vec![0; length]), Some(offset), 0)?;
+            }
+            offset += length as u64;
         }
     }
     Ok(())
@@ -49,4 +56,5 @@ fn windows_with_data(handle: Handle, start: u64, end: u64) -> Result<Vec<u64>, E
     })
 }
 
+const PAGE_BYTES: usize = 4096;
 const WINDOW_BYTES: u64 = 1 << 20;
