@@ -4,6 +4,8 @@
 pub(crate) enum Advice {
     /// The setting that shows a path of the machine.
     Share,
+    /// The same in a warning, which `samestep crash` prints too.
+    ShareTarget,
     ProvideFile,
     FailOnUnsupported,
     FailOnPanic,
@@ -13,6 +15,7 @@ impl Advice {
     pub(crate) const fn text(self, is_service: bool) -> &'static str {
         let (for_rust, for_compose) = match self {
             Self::Share => ("`Program::share`", "`x-samestep.share`"),
+            Self::ShareTarget => ("`Program::share`", "`x-samestep.share`, or `--share` of `samestep crash`"),
             Self::ProvideFile => (
                 "put it into the root directory, or use `Program::share`",
                 "put it into the image or `volumes`, or use `x-samestep.share`",

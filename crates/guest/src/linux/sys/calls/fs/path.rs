@@ -399,7 +399,7 @@ fn warn_if_hidden(link: &Resolved) {
             "the link {} leads to {}, which the node sees only with {}",
             on_machine.display(),
             target.display(),
-            Advice::Share.text(with_kernel(|kernel| kernel.node.identity.is_service))
+            Advice::ShareTarget.text(with_kernel(|kernel| kernel.node.identity.is_service))
         );
         process::report(Report::Warning { message, stack: Stack::Unknown });
     }
