@@ -1,4 +1,5 @@
 // Saves 10,000 letters n in the file `data`. Each argument is one step.
+#define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
@@ -17,10 +18,15 @@ static int perform(const char *step) {
     STEP("open", (file = open("data", O_RDWR)) >= 0);
     STEP("truncate", (file = creat("data", 0644)) >= 0);
     STEP("append", (file = open("data", O_WRONLY | O_APPEND)) >= 0);
-    STEP("temporary", (file = creat("data.new", 0644)) >= 0);
+    STEP("temporary", (file = open("data.new", O_RDWR | O_CREAT | O_TRUNC, 0644)) >= 0);
     STEP("write", write(file, bytes, LENGTH) == LENGTH);
     STEP("write-some", write(file, bytes, LENGTH) > 0);
     STEP("write-long", write(file, bytes, LONG_LENGTH) == LONG_LENGTH);
+    STEP("write-unchecked", write(file, bytes, LENGTH) != 0);
+    STEP("write-or-repeat", perform("write") || perform("write"));
+    STEP("allocate", posix_fallocate(file, 0, LENGTH) == 0);
+    STEP("punch-unchecked", fallocate(file, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 0, LENGTH) <= 0);
+    STEP("skip", pwrite(file, "n", 1, LENGTH - 1) == 1);
     STEP("resize", ftruncate(file, LENGTH) == 0);
     STEP("touch", utime("data", 0) == 0);
     STEP("store", memset(mmap(0, LENGTH, PROT_WRITE, MAP_SHARED, file, 0), 'n', LENGTH) != 0);

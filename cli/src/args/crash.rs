@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use serde::Serialize;
 
 use super::{positive_duration, report};
 use crate::Result;
@@ -22,9 +23,12 @@ pub(crate) struct CrashArgs {
     /// Let the command see this path of the machine; can be repeated
     #[arg(long, value_name = "PATH")]
     pub(crate) share: Vec<PathBuf>,
-    /// Stop after this real time, such as 90s or 10m [default: try all points]
+    /// Stop after this real time, such as 90s or 10m; a pass needs time to try each pattern of calls once [default: try all points]
     #[arg(long, value_parser = positive_duration)]
     pub(crate) time: Option<Duration>,
+    /// Stop at the first failure
+    #[arg(long)]
+    pub(crate) fail_fast: bool,
     /// Number of parallel runs [default: the number of cores]
     #[arg(short, long, value_name = "COUNT")]
     pub(crate) jobs: Option<NonZeroUsize>,
@@ -42,7 +46,8 @@ pub(crate) struct CrashArgs {
     pub(crate) command: Vec<OsString>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize)]
+#[serde(rename_all = "snake_case")]
 #[value(rename_all = "snake_case")]
 pub(crate) enum Fault {
     Kill,
@@ -96,4 +101,5 @@ Exit codes:
   0  passed
   1  a crash leaves a bad state
   2  an error in the arguments, or the command or the check fails without any fault
-  3  inconclusive: nothing was compared, or a run had no verdict";
+  3  inconclusive: nothing was compared, the search ended too early, the check reads a file that the command writes outside \
+of the directory, or a run had no verdict";

@@ -8,12 +8,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use samestep_guest::service::Tracer;
+use samestep_guest::service::{REFUSED_CALL, Tracer};
 use samestep_sim::crash::{Action, FileState, Reach, Scope, Step, Walk};
 
 use super::calls;
 use super::machine::Machine;
-use super::node::{Aftermath, INPUT, NoVerdict, Node, Run, STREAM_MIB_MAX, Space, TIME_MAX, too_large};
+use super::node::{
+    Aftermath, INPUT, LINES_MAX, NoVerdict, Node, PATIENCE, Run, STREAM_MIB_MAX, Space, TIME_MAX, too_large,
+};
 use super::subject::Subject;
 use crate::Result;
 use crate::terminal::note;
@@ -24,13 +26,18 @@ pub(super) type Files = BTreeMap<PathBuf, FileState>;
 pub(super) struct Baseline {
     pub(super) node: Node,
     pub(super) end: Aftermath,
+    /// The run of the check after that.
+    pub(super) check: Option<Run>,
     /// That of the command and the check.
     pub(super) real_time: Duration,
     pub(super) old: Files,
     pub(super) new: Files,
-    /// The files that exist before and after, and their two states.
+    /// The files that exist before and after, in order.
     pub(super) compared: Vec<PathBuf>,
-    pub(super) allowed: Vec<[FileState; 2]>,
+    /// For each of them: its old contents, its new contents, and the versions that renames have put there in between.
+    pub(super) allowed: Vec<Vec<FileState>>,
+    /// For each of them, the indices of the steps that replace, remove or truncate it.
+    pub(super) replacements: Vec<Vec<usize>>,
 }
 
 impl Baseline {
@@ -38,7 +45,8 @@ impl Baseline {
     pub(super) fn run(subject: Subject) -> Result<Self> {
         samestep_guest::check_support()?;
         let machine = Arc::new(Machine::new(&subject)?);
-        let mut node = Node { subject: Arc::new(subject), machine, tracer: None, deadline: None };
+        let mut node =
+            Node { subject: Arc::new(subject), machine, tracer: None, deadline: None, check_limit: TIME_MAX };
         let start = Instant::now();
         let run = first_run(&mut node)?;
         if run.recording.is_cut_short {
@@ -46,15 +54,68 @@ impl Baseline {
         }
         require_success(&run, "the command", "without any fault")?;
         let end = run.into_aftermath();
-        if node.subject.check.is_some() {
-            let mut check = node.run_check(&end)?;
-            check.warnings.retain(|it| !end.run.warnings.contains(it));
-            require_success(&check, "the check", "after the run without any fault")?;
+        let mut check = node.subject.check.as_ref().map(|_| node.run_check(&end)).transpose()?;
+        if let Some(check) = &mut check {
+            check.warnings.retain(|key, _| !end.run.warnings.contains_key(key));
+            require_success(check, "the check", "after the run without any fault")?;
         }
         let [old, new] = [&end.run.recording.before, &end.disk].map(|disk| disk.files(node.subject.top()));
-        let both = old.iter().filter_map(|(path, old)| Some((path.clone(), [*old, *new.get(path)?])));
+        let both = old.iter().filter_map(|(path, old)| Some((path.clone(), vec![*old, *new.get(path)?])));
         let (compared, allowed) = both.filter(|(_, states)| !states.contains(&FileState::Directory)).unzip();
-        Ok(Self { node, end, real_time: start.elapsed(), old, new, compared, allowed })
+        let mut baseline = Self {
+            node,
+            end,
+            check,
+            real_time: start.elapsed(),
+            old,
+            new,
+            compared,
+            allowed,
+            replacements: Vec::new(),
+        };
+        baseline.find_versions();
+        Ok(baseline)
+    }
+
+    /// A version has the contents with which it loses its name again. So a rename before the last write gives no version.
+    fn find_versions(&mut self) {
+        let recording = &self.end.run.recording;
+        let mut walk = Walk::new(recording, Scope::Paths(Vec::new()));
+        let mut is_renamed = vec![false; self.compared.len()];
+        self.replacements = vec![Vec::new(); self.compared.len()];
+        for (number, step) in recording.steps.iter().enumerate() {
+            // Each path comes with whether it gets an existing file.
+            let paths = match &step.action {
+                Action::Rename { from } => vec![(from, false), (&step.path, true)],
+                Action::Exchange { from } => vec![(from, true), (&step.path, true)],
+                Action::Link { .. } => vec![(&step.path, true)],
+                Action::Create | Action::Unlink | Action::Truncate => vec![(&step.path, false)],
+                _ => continue,
+            };
+            for (path, is_target) in paths {
+                let later = self.compared.partition_point(|it| it < path)..self.compared.len();
+                for index in later.take_while(|index| self.compared[*index].starts_with(path)) {
+                    self.replacements[index].push(number);
+                    if step.action != Action::Truncate && std::mem::replace(&mut is_renamed[index], is_target)
+                    {
+                        walk.advance(number - 1);
+                        self.allowed[index].extend(
+                            Some(walk.file(&self.compared[index])).filter(|it| *it != FileState::Missing),
+                        );
+                    }
+                }
+            }
+        }
+    }
+
+    /// Whether a file is as before the command, as after it, or has a whole version from in between.
+    pub(super) fn is_version(&self, path: &Path, state: FileState) -> bool {
+        match self.compared.binary_search_by(|it| it.as_path().cmp(path)) {
+            Ok(index) => self.allowed[index].contains(&state),
+            Err(_) => {
+                [&self.old, &self.new].iter().any(|it| *it.get(path).unwrap_or(&FileState::Missing) == state)
+            }
+        }
     }
 
     pub(super) fn subject(&self) -> &Subject {
@@ -83,17 +144,30 @@ impl Baseline {
         Ok(node.run_command(space, self.end.run.duration() + PATIENCE)?.into_aftermath())
     }
 
-    /// The files that exist before and after the run without faults, and have neither of those states.
-    pub(super) fn wrong_files(&self, aftermath: &Aftermath) -> Files {
-        let top = self.subject().top();
-        let now = aftermath.disk.files(top);
-        // After an error, the command may touch files that it otherwise leaves alone.
-        let wrong = |(path, old): (PathBuf, FileState)| {
-            let new = if self.old.contains_key(&path) { *self.new.get(&path)? } else { old };
-            let state = now.get(&path).copied().unwrap_or(FileState::Missing);
-            [old, new].iter().all(|it| *it != state && *it != FileState::Directory).then_some((path, state))
+    /// The files outside of the directory to which the command gives other contents. Sockets and empty locks have none.
+    pub(super) fn written_outside(&self) -> BTreeSet<&Path> {
+        let writes = |step: &&Step| match step.action {
+            Action::Write { .. }
+            | Action::Resize(1..)
+            | Action::Rename { .. }
+            | Action::Exchange { .. }
+            | Action::Link { .. } => true,
+            Action::Truncate | Action::Resize(0) | Action::Unlink => {
+                matches!(self.end.run.recording.before.file(&step.path), FileState::File { len: 1.., .. })
+            }
+            _ => false,
         };
-        aftermath.run.recording.before.files(top).into_iter().filter_map(wrong).collect()
+        let outside = self.steps().iter().filter(|step| !step.path.starts_with(self.subject().top()));
+        outside.filter(writes).map(|step| &*step.path).collect()
+    }
+
+    /// Whether the command prints nothing before its last change in the directory, as if its output were buffered.
+    pub(super) fn prints_only_at_the_end(&self) -> bool {
+        let last = self
+            .steps()
+            .iter()
+            .rfind(|step| calls::is_change(step) && step.path.starts_with(self.subject().top()));
+        last.is_some_and(|step| step.output[0] == 0)
     }
 
     /// The paths at which the command changes something, in the directory or outside of it.
@@ -104,15 +178,14 @@ impl Baseline {
 
     /// The reason why no search can show anything, if there is one.
     pub(super) fn doubt(&self) -> Option<&'static str> {
-        let writes = self
-            .steps()
-            .iter()
-            .filter(|step| calls::is_change(step) && !matches!(step.action, Action::SetPermissions));
+        let writes = self.steps().iter().filter(|step| {
+            calls::is_change(step) && !matches!(step.action, Action::SetPermissions | Action::SetTime)
+        });
         let written: BTreeSet<&PathBuf> = writes.map(|step| &step.path).collect();
-        let is_saved = |(path, [old, new]): (&PathBuf, &[FileState; 2])| old != new || written.contains(path);
+        let is_saved = |path: &PathBuf| self.old[path] != self.new[path] || written.contains(path);
         if self.changed_paths(true).is_empty() && self.old == self.new {
             Some("the command changes nothing in this directory, so nothing was compared")
-        } else if self.subject().check.is_none() && !self.compared.iter().zip(&self.allowed).any(is_saved) {
+        } else if self.subject().check.is_none() && !self.compared.iter().any(is_saved) {
             Some(
                 "the command changes no file that exists before and after it, so nothing was compared. Say with --check what must be true after a crash",
             )
@@ -134,7 +207,7 @@ impl Baseline {
     pub(super) fn undurable_files(&self) -> BTreeSet<&Path> {
         let mut walk = Walk::new(&self.end.run.recording, Scope::Paths(self.compared.clone()));
         walk.advance(self.end.run.last_step());
-        let new: Vec<_> = self.allowed.iter().map(|[_, new]| [*new; 2]).collect();
+        let new: Vec<_> = self.compared.iter().map(|path| self.new[path]).collect();
         let plans = walk.plans(Reach::RECENT).into_iter();
         plans.flat_map(|plan| walk.state(plan).other_than(&new)).map(|index| &*self.compared[index]).collect()
     }
@@ -170,8 +243,11 @@ fn first_run(node: &mut Node) -> Result<Run> {
 }
 
 fn require_success(run: &Run, program: &str, when: &str) -> Result<()> {
-    for warning in &run.warnings {
-        note(&format!("warning: {}", warning.replace("`x-samestep.share`", "--share")));
+    // If the program does without a refused call, that is only a detail of the report.
+    for (_, warning) in
+        run.warnings.iter().filter(|(key, _)| run.exit_code != Some(0) || !key.starts_with(REFUSED_CALL))
+    {
+        note(&format!("warning: {warning}"));
     }
     let advice = match run.exit_code {
         Some(0) => return Ok(()),
@@ -179,11 +255,10 @@ fn require_success(run: &Run, program: &str, when: &str) -> Result<()> {
         None => format!("It must end within {} simulated seconds. For a server, use `samestep test`", TIME_MAX.as_secs()),
     };
     let mut lines = vec![format!("{program} {} {when}", run.ending())];
-    lines.extend(run.last_lines().iter().map(|line| format!("  {line}")));
+    lines.extend(run.last_lines(LINES_MAX).iter().map(|line| format!("  {line}")));
     lines.push(advice);
     Err(lines.join("\n").into())
 }
 
 const READS: [&str; 7] =
     ["read(", "readv(", "pread64(", "preadv2(", "splice(", "sendfile(", "copy_file_range("];
-const PATIENCE: Duration = Duration::from_secs(30);

@@ -1,4 +1,4 @@
-//! Describes recorded calls, and recognizes the usual mistakes in them.
+//! Describes recorded calls.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,109 +8,32 @@ use samestep_sim::crash::{Action, Step};
 use super::subject::Subject;
 use crate::terminal::counted;
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Mistake {
-    RewriteInPlace,
-    RenameWithoutSync,
-    RemovalFirst,
-    IgnoredError,
-    UnsyncedDirectory,
-    UnsyncedData,
-    TornAppend,
-    PartialWrites,
-}
-
-impl Mistake {
-    /// In the order of their numbers.
-    pub(super) const ALL: [Self; 8] = [
-        Self::RewriteInPlace,
-        Self::RenameWithoutSync,
-        Self::RemovalFirst,
-        Self::IgnoredError,
-        Self::UnsyncedDirectory,
-        Self::UnsyncedData,
-        Self::TornAppend,
-        Self::PartialWrites,
-    ];
-
-    /// The mistake by which the file at `path` is in a bad state after `steps`.
-    pub(super) fn find(steps: &[Step], path: &Path, has_lost_data: bool) -> Option<Self> {
-        let history = history(steps, path);
-        let changes_entry = |step: &&Step| {
-            let is_entry = source(step).is_some()
-                || matches!(step.action, Action::Create | Action::Symlink | Action::Unlink);
-            is_entry
-                && paths(step).any(|it| {
-                    path.starts_with(it) && (it == step.path || !matches!(step.action, Action::Link { .. }))
-                })
-        };
-        let is_write = |step: &&Step| matches!(step.action, Action::Write { .. });
-        let rewrites = |step: &&Step| {
-            matches!(
-                step.action,
-                Action::Truncate | Action::Resize(_) | Action::Write { is_overwrite: true, .. }
-            )
-        };
-        let Some(index) = history.iter().rposition(changes_entry) else {
-            return if history.iter().any(rewrites) {
-                Some(Self::RewriteInPlace)
-            } else {
-                history.iter().any(is_write).then_some(Self::TornAppend)
-            };
-        };
-        let (earlier, last, later) = (&history[..index], history[index], &history[index..]);
-        if last.action == Action::Unlink || !path.starts_with(&last.path) {
-            Some(Self::RemovalFirst)
-        } else if later.iter().any(|step| step.action == Action::Truncate) {
-            Some(Self::RewriteInPlace)
-        } else if source(last).is_none() {
-            if earlier.iter().any(changes_entry) {
-                Some(Self::RemovalFirst)
-            } else {
-                has_lost_data.then_some(Self::UnsyncedData)
-            }
-        } else if earlier.iter().any(|step| has_failed(step)) {
-            Some(Self::IgnoredError)
-        } else {
-            let is_unwritten =
-                earlier.iter().any(|step| step.action == Action::Create) && !earlier.iter().any(is_write);
-            (has_lost_data || is_unwritten || later.iter().any(is_write)).then_some(Self::RenameWithoutSync)
-        }
+/// A number for the kind of call. Saved failures have a hash of these numbers.
+pub(super) const fn kind(step: &Step) -> u8 {
+    match step.action {
+        Action::Start => 0,
+        Action::Create => 1,
+        Action::Truncate => 2,
+        Action::PartOfWrite { .. } => 3,
+        Action::Write { is_mapped: false, .. } => 4,
+        Action::Write { is_mapped: true, .. } => 5,
+        Action::Resize(_) => 6,
+        Action::Allocate { .. } => 7,
+        Action::Sync { is_data_only: false, .. } => 8,
+        Action::Sync { is_data_only: true, .. } => 9,
+        Action::SyncDirectory => 10,
+        Action::Rename { .. } => 11,
+        Action::Exchange { .. } => 12,
+        Action::Link { .. } => 13,
+        Action::Symlink => 14,
+        Action::MakeDirectory => 15,
+        Action::Unlink => 16,
+        Action::RemoveDirectory => 17,
+        Action::SetPermissions => 18,
+        Action::SetTime => 19,
+        Action::Output => 20,
+        Action::End => 21,
     }
-
-    pub(super) const fn remedy(self) -> &'static str {
-        match self {
-            Self::RewriteInPlace => {
-                "the file is rewritten in place. Write a temporary file beside it, fsync that, and rename it over the file"
-            }
-            Self::RenameWithoutSync => {
-                "the file gets its name before its data is durable. Flush and fsync it before the rename"
-            }
-            Self::RemovalFirst => {
-                "the file is removed before its replacement is ready. Write a temporary file, fsync that, and rename it over the file"
-            }
-            Self::IgnoredError => {
-                "the file is renamed after a short or failed write. Check the count and the error of each write, flush and close"
-            }
-            Self::UnsyncedDirectory => {
-                "the directory is not synced. Open it and fsync it after a rename, a creation or a removal"
-            }
-            Self::TornAppend => {
-                "an append can be cut short or leave zeros. Call fsync before anything depends on it, and let readers drop a broken end"
-            }
-            Self::PartialWrites => {
-                "only some writes since the last sync survive. Sync between writes that depend on each other, and let recovery ignore incomplete ones"
-            }
-            Self::UnsyncedData => {
-                "the data is not synced. Call fsync on the file before anything depends on it"
-            }
-        }
-    }
-}
-
-/// The steps up to `last`, and the rest of its write.
-pub(super) fn whole_calls(steps: &[Step], last: usize) -> &[Step] {
-    &steps[..=last + usize::from(matches!(steps[last].action, Action::PartOfWrite { .. }))]
 }
 
 pub(super) const fn is_sync(step: &Step) -> bool {
@@ -130,7 +53,7 @@ pub(super) fn paths(step: &Step) -> impl Iterator<Item = &Path> {
     [&*step.path].into_iter().chain(source(step))
 }
 
-fn source(step: &Step) -> Option<&Path> {
+pub(super) fn source(step: &Step) -> Option<&Path> {
     match &step.action {
         Action::Rename { from } | Action::Exchange { from } | Action::Link { from } => Some(from),
         _ => None,
@@ -164,6 +87,7 @@ pub(super) fn history<'a>(steps: &'a [Step], path: &Path) -> Vec<&'a Step> {
     found
 }
 
+/// Saved failures of format 1 have a hash of these texts.
 pub(super) fn describe(step: &Step, subject: &Subject) -> String {
     let path = subject.show(&step.path);
     match &step.action {
@@ -203,5 +127,6 @@ pub(super) fn describe(step: &Step, subject: &Subject) -> String {
         Action::Unlink => format!("unlink({path})"),
         Action::RemoveDirectory => format!("rmdir({path})"),
         Action::SetPermissions => format!("chmod or chown({path})"),
+        Action::SetTime => format!("utimensat({path})"),
     }
 }

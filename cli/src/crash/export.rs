@@ -19,9 +19,9 @@ pub(super) fn write(
 ) -> io::Result<()> {
     // The export may be inside the directory, so all is listed before anything is written.
     let mut entries = entries_of_machine(subject)?;
-    let touched = finding.aftermath.run.recording.before.files(subject.top());
+    let touched = finding.scene.aftermath.run.recording.before.files(subject.top());
     entries.retain(|path, _| !touched.contains_key(&subject.top().join(path)));
-    for entry in finding.aftermath.disk.entries() {
+    for entry in finding.scene.aftermath.disk.entries() {
         if let Some(path) = entry.path.strip_prefix(subject.top()).ok().filter(|it| *it != Path::new("")) {
             entries.insert(path.to_owned(), ImageEntry { path: path.to_owned(), owner: None, ..entry });
         }
@@ -30,8 +30,8 @@ pub(super) fn write(
     for problem in write_entries(&directory.join("files"), entries.into_values())?.problems {
         note(&format!("warning: not exported: {}", problem.replace('\n', "\\n")));
     }
-    fs::write(directory.join("stdout"), finding.aftermath.output(0))?;
-    fs::write(directory.join("stderr"), finding.aftermath.output(1))?;
+    fs::write(directory.join("stdout"), finding.scene.aftermath.output(0))?;
+    fs::write(directory.join("stderr"), finding.scene.aftermath.output(1))?;
     fs::write(directory.join("crashes.txt"), printable(explanation))?;
     print(&format!("exported the state when {}", finding.event()));
     for (name, meaning) in CONTENTS {

@@ -2,7 +2,7 @@
 //!
 //! A node reads these files in place, and copies each to its own disk before a change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -62,8 +62,7 @@ impl Machine {
         for link in links {
             machine.add_program(&link);
         }
-        let own_temporary: PathBuf = env::temp_dir().components().collect();
-        for path in ["/tmp".into(), "/var/tmp".into(), "/run".into(), own_temporary] {
+        for path in temporary_directories() {
             if is_bindable(&path) && !machine.shows(&path) {
                 machine.binds.insert(path, Bind::Empty(0o1777));
             }
@@ -178,6 +177,31 @@ impl Machine {
     }
 }
 
+/// The mount points that separate `directory` from the temporary directories, the home directory and the `shares`.
+pub(super) fn mount_points(directory: &Path, shares: &[PathBuf]) -> Vec<PathBuf> {
+    let device = |path: &Path| path.metadata().map(|it| it.dev()).ok();
+    let others = temporary_directories()
+        .into_iter()
+        .chain(LOCATIONS.iter().filter_map(env::var_os).map(PathBuf::from));
+    let paths = others.chain(shares.iter().cloned()).chain([directory.to_owned()]);
+    let mount_point = |path: PathBuf| {
+        let path = path.canonicalize().ok()?;
+        // On overlayfs, only directories have the device of their mount.
+        let directories = || path.ancestors().filter(|it| it.is_dir());
+        let own = device(directories().next()?);
+        directories()
+            .take_while(|it| device(it) == own)
+            .last()
+            .filter(|it| is_bindable(it))
+            .map(Path::to_owned)
+    };
+    paths.filter_map(mount_point).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+fn temporary_directories() -> [PathBuf; 4] {
+    ["/tmp".into(), "/var/tmp".into(), "/run".into(), env::temp_dir().components().collect()]
+}
+
 fn is_bindable(path: &Path) -> bool {
     path.is_absolute()
         && path.parent().is_some()
@@ -207,6 +231,10 @@ fn variables(subject: &Subject) -> BTreeMap<OsString, OsString> {
     variables.insert("PWD".into(), subject.directory.clone().into());
     // Otherwise most points of a Python program would be those of its cache.
     variables.entry("PYTHONDONTWRITEBYTECODE".into()).or_insert_with(|| "1".into());
+    // Otherwise a printed confirmation would reach the check later than it reaches a terminal.
+    if subject.unbuffers_python {
+        variables.entry("PYTHONUNBUFFERED".into()).or_insert_with(|| "1".into());
+    }
     variables
 }
 

@@ -13,50 +13,33 @@ mod baseline;
 mod calls;
 mod export;
 mod finding;
-mod full_disk;
 mod judge;
 mod machine;
+mod mistake;
 mod node;
+mod patterns;
 mod points;
 mod replay;
-mod report;
+mod saved;
+mod scene;
 mod search;
 mod subject;
 mod sweep;
-
-use std::num::NonZeroUsize;
-use std::thread::available_parallelism;
-use std::time::Instant;
 
 use crate::Result;
 use crate::args::CrashArgs;
 use crate::ending::Ending;
 use crate::report::Report;
-use crate::terminal::note;
-use baseline::Baseline;
 use node::NoVerdict;
 pub(crate) use replay::{is_failure, replay};
-use search::Search;
-use subject::Subject;
 
 /// Returns the exit code.
 pub(crate) fn run(args: &CrashArgs) -> Result<u8> {
-    Ending { reports: &args.report, is_verbose: args.verbose }.conduct(Report::new(), || match search(args) {
+    let ending = Ending { reports: &args.report, is_verbose: args.verbose };
+    ending.conduct(Report::new(), || match search::run(args, &ending) {
         Err(error) if error.is::<NoVerdict>() => {
             Ok(Report { reason: Some(error.to_string()), ..Report::new() })
         }
         report => report,
     })
-}
-
-fn search(args: &CrashArgs) -> Result<Report> {
-    let faults = args.faults()?;
-    let subject = Subject::new(args)?;
-    let failures = samestep_sim::crash::Failures::new(&args.output);
-    let baseline = Baseline::run(subject)?;
-    let deadline = args.time.and_then(|time| Instant::now().checked_add(time));
-    let jobs = args.jobs.or(available_parallelism().ok()).map_or(1, NonZeroUsize::get);
-    note("the command works without faults, so the search begins");
-    let results = Search::new(&baseline, &faults, jobs, deadline).run();
-    report::of_search(&baseline, results, &failures, &args.output)
 }

@@ -1,25 +1,27 @@
 //! Runs the command or the check on a simulated node.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::{pending, poll_fn};
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::{Arc, mpsc};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use samestep_guest::service::{Service, Tracer};
+use samestep_guest::service::{Mount, Service, Tracer};
 use samestep_guest::{Container, Program, RunError};
 use samestep_sim::SimContext;
 use samestep_sim::command::Date;
-use samestep_sim::crash::{Fill, Plan, Recording, Scope, Snapshot, Walk, run_once};
+use samestep_sim::crash::{Fill, Recording, Snapshot, run_once};
 
 use super::machine::Machine;
 use super::subject::Subject;
 use super::sweep::Sweep;
+use crate::signals;
 
 #[derive(Clone)]
 pub(super) struct Node {
@@ -28,6 +30,8 @@ pub(super) struct Node {
     pub(super) tracer: Option<Tracer>,
     /// A run that is still going on then has no verdict.
     pub(super) deadline: Option<Instant>,
+    /// The simulated time after which a check counts as hanging.
+    pub(super) check_limit: Duration,
 }
 
 pub(super) struct Run {
@@ -36,7 +40,10 @@ pub(super) struct Run {
     pub(super) output: [Vec<u8>; 2],
     /// As in the shell, also for a signal. `None` if the program did not end in time.
     pub(super) exit_code: Option<i32>,
-    pub(super) warnings: Vec<String>,
+    /// By their keys.
+    pub(super) warnings: BTreeMap<String, String>,
+    /// The simulated time at which the program has started.
+    start: Duration,
 }
 
 /// All that a check can see of a crash.
@@ -92,7 +99,7 @@ impl Node {
     }
 
     fn is_late(&self) -> bool {
-        self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
+        is_past(self.deadline)
     }
 
     fn run(&self, seed: u64, job: &Job) -> Result<Run, NoVerdict> {
@@ -116,6 +123,7 @@ impl Node {
     }
 
     async fn perform(&self, job: &Job, context: &SimContext) -> crate::Result<Run> {
+        let mut start = Duration::ZERO;
         let (program, limit) = match job {
             Job::Command { limit, .. } => {
                 let input = self.subject.input.as_deref().unwrap_or_default();
@@ -124,7 +132,8 @@ impl Node {
             }
             Job::Check(aftermath) => {
                 // No file may be from the future.
-                context.sleep(aftermath.run.duration() + Duration::from_secs(1)).await;
+                start = aftermath.run.duration() + Duration::from_secs(1);
+                context.sleep(start).await;
                 let files = [0, 1].map(|index| (Path::new(OUTPUTS[index]), aftermath.output(index)));
                 context.begin_recording(Some(&aftermath.disk), &files)?;
                 let program = self
@@ -135,7 +144,7 @@ impl Node {
                         "SAMESTEP_EXIT_CODE",
                         aftermath.moment.exit_code.map(|it| it.to_string()).unwrap_or_default(),
                     );
-                (program, TIME_MAX)
+                (program, self.check_limit)
             }
         };
         let output = Rc::default();
@@ -168,7 +177,13 @@ impl Node {
             Some(Err(RunError::Process(source))) => return Err(source.into()),
             Some(Err(other)) => return Err(other.into()),
         };
-        Ok(Run { recording: context.end_recording(), output: output.take(), exit_code, warnings: Vec::new() })
+        Ok(Run {
+            recording: context.end_recording(),
+            output: output.take(),
+            exit_code,
+            warnings: BTreeMap::new(),
+            start,
+        })
     }
 
     async fn wait(&self, context: &SimContext, limit: Duration) {
@@ -179,9 +194,16 @@ impl Node {
 
     fn shell(&self, script: &str, process_id_offset: u32) -> Program {
         let Machine { binds, variables, user_id } = &*self.machine;
+        let mount = |target: &PathBuf| Mount {
+            target: target.clone(),
+            remote: None,
+            is_shared: false,
+            is_read_only: false,
+        };
         let service = Service {
             is_compose: true,
             binds: binds.clone().into_iter().collect(),
+            mounts: self.subject.mounts.iter().map(mount).collect(),
             has_init: true,
             process_id_offset,
             tracer: self.tracer.clone(),
@@ -204,7 +226,11 @@ impl Run {
     }
 
     pub(super) fn duration(&self) -> Duration {
-        self.recording.steps[self.last_step()].time
+        self.recording.steps[self.last_step()].time.saturating_sub(self.start)
+    }
+
+    pub(super) fn limit_for_similar_runs(&self) -> Duration {
+        TIME_MAX.min(SLOWDOWN_MAX * self.duration() + PATIENCE)
     }
 
     pub(super) fn moment(&self, step: usize) -> Moment {
@@ -216,9 +242,7 @@ impl Run {
 
     /// The state at the end, with all unsynced changes.
     pub(super) fn into_aftermath(self) -> Aftermath {
-        let mut walk = Walk::new(&self.recording, Scope::Paths(Vec::new()));
-        walk.advance(self.last_step());
-        let disk = Arc::new(walk.snapshot(Plan::KEEPS_ALL));
+        let disk = Arc::clone(&self.recording.after);
         Aftermath { disk, moment: self.moment(self.last_step()), run: Arc::new(self) }
     }
 
@@ -227,11 +251,21 @@ impl Run {
         self.exit_code.map_or_else(|| "does not end".to_owned(), |code| format!("exits with code {code}"))
     }
 
+    pub(super) fn streams(&self) -> [&[u8]; 2] {
+        self.output.each_ref().map(Vec::as_slice)
+    }
+
+    /// Standard output, and then standard error.
+    pub(super) fn all_lines(&self) -> Vec<String> {
+        let texts = self.streams().map(String::from_utf8_lossy);
+        texts.iter().flat_map(|text| text.lines()).map(|line| line.replace('\t', "    ")).collect()
+    }
+
     /// The last lines of standard error, or else of standard output.
-    pub(super) fn last_lines(&self) -> Vec<String> {
+    pub(super) fn last_lines(&self, count: usize) -> Vec<String> {
         let [stdout, stderr] = &self.output;
         let text = String::from_utf8_lossy(if stderr.trim_ascii().is_empty() { stdout } else { stderr });
-        let last = text.lines().rev().filter(|line| !line.trim().is_empty()).take(LINES_MAX);
+        let last = text.lines().rev().filter(|line| !line.trim().is_empty()).take(count);
         let mut lines: Vec<String> =
             last.map(|line| line.replace('\t', "    ").chars().take(LINE_CHARS_MAX).collect()).collect();
         lines.reverse();
@@ -240,6 +274,10 @@ impl Run {
 }
 
 impl Aftermath {
+    pub(super) fn with_disk(&self, disk: Arc<Snapshot>) -> Self {
+        Self { disk, ..self.clone() }
+    }
+
     pub(super) fn output(&self, index: usize) -> &[u8] {
         &self.run.output[index][..self.moment.output[index]]
     }
@@ -271,6 +309,11 @@ impl fmt::Display for NoVerdict {
 
 impl std::error::Error for NoVerdict {}
 
+/// Whether that time has come, or a signal has stopped the search.
+pub(super) fn is_past(end: Option<Instant>) -> bool {
+    end.is_some_and(|end| Instant::now() >= end) || signals::is_received()
+}
+
 pub(super) fn too_large(program: &str) -> String {
     format!(
         "the {program} writes more than {} MiB, or makes more than {} calls on changed files: give it a smaller input",
@@ -285,8 +328,13 @@ pub(super) const OUTPUTS: [&str; 2] = [".samestep/stdout", ".samestep/stderr"];
 pub(super) const STREAM_MIB_MAX: usize = 16;
 /// In simulated time.
 pub(super) const TIME_MAX: Duration = Duration::from_secs(600);
+/// The simulated time for which a program may wait after a fault.
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+/// A recovery is expected to take at most this many times as long as a normal start.
+const SLOWDOWN_MAX: u32 = 4;
 const COMPUTE_LIMIT: Duration = Duration::from_secs(60);
 /// A process id in a stale lock file must not be that of a process of the check.
 const CHECK_ID_OFFSET: u32 = 20_000;
-const LINES_MAX: usize = 8;
+/// The lines of a list on the terminal.
+pub(super) const LINES_MAX: usize = 8;
 const LINE_CHARS_MAX: usize = 240;

@@ -1,11 +1,12 @@
 //! The points of a run at which faults hit, and the order in which a search tries them.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use samestep_sim::crash::{Action, Fill, Step};
 
 use super::baseline::Baseline;
-use super::calls;
+use super::{calls, patterns};
 use crate::args::Fault;
 
 pub(super) struct Point {
@@ -16,7 +17,7 @@ pub(super) struct Point {
 }
 
 /// One fault. Its text is the replay line of a failure.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Crash {
     Kill {
         step: usize,
@@ -30,8 +31,32 @@ pub(super) enum Crash {
     FullDisk(Fill),
 }
 
-/// The points that have one of `faults`.
-pub(super) fn find(baseline: &Baseline, faults: &[Fault]) -> Vec<Point> {
+/// The points that have one of `faults`, in rounds. The first round has the first point of each pattern of calls.
+pub(super) fn rounds(baseline: &Baseline, faults: &[Fault]) -> Vec<Vec<Point>> {
+    let (steps, patterns) = (baseline.steps(), patterns::of_steps(baseline));
+    let mut groups: BTreeMap<_, Vec<Point>> = BTreeMap::new();
+    for point in find(baseline, faults) {
+        groups
+            .entry((patterns[point.step], point.faults.clone(), point.fills.len()))
+            .or_default()
+            .push(point);
+    }
+    let mut rounds: BTreeMap<u32, Vec<Point>> = BTreeMap::new();
+    for mut group in groups.into_values() {
+        let brief = brief_fills(&steps[group[0].step], &group[0].fills);
+        group[0].fills.extend(brief);
+        let count = group.len();
+        for (index, point) in group.into_iter().enumerate() {
+            rounds.entry(round_of(index, count)).or_default().push(point);
+        }
+    }
+    for round in rounds.values_mut() {
+        round.sort_by_key(|point| point.step);
+    }
+    rounds.into_values().collect()
+}
+
+fn find(baseline: &Baseline, faults: &[Fault]) -> Vec<Point> {
     let (steps, subject) = (baseline.steps(), baseline.subject());
     let is_inside = |step: &Step| calls::paths(step).any(|path| path.starts_with(subject.top()));
     // A file outside can be the source of a later change.
@@ -41,12 +66,15 @@ pub(super) fn find(baseline: &Baseline, faults: &[Fault]) -> Vec<Point> {
         let can_crash = match step.action {
             _ if step.is_amid_stores => false,
             Action::Start | Action::End | Action::Write { is_mapped: true, .. } => true,
+            // This is the last chance to lose the older writes.
+            _ if calls::is_sync(&steps[index + 1]) && is_inside(&steps[index + 1]) => true,
             Action::Output => subject.check.is_some(),
             _ => is_inside(step),
         };
         let mut fills = Vec::new();
         if step.blocks > 0 && index <= last_inside && faults.contains(&Fault::FullDisk) {
-            fills.extend([0, step.blocks - 1].map(|free| Fill { blocks: used_blocks + free }));
+            fills
+                .extend([0, step.blocks - 1].map(|free| Fill { blocks: used_blocks + free, failures: None }));
             fills.dedup();
         }
         used_blocks += step.blocks;
@@ -59,17 +87,30 @@ pub(super) fn find(baseline: &Baseline, faults: &[Fault]) -> Vec<Point> {
     points
 }
 
-/// Divides the points into rounds. The first has the last point, and each further one about doubles their number.
-/// Multiples of the golden ratio spread each round over the run, and over the calls of a loop.
-pub(super) fn rounds(points: &[Point]) -> Vec<Vec<&Point>> {
-    let round = |level| {
-        let numbered = points.iter().zip((0..points.len() as u64).rev());
-        numbered
-            .filter(|(_, later_count)| later_count.wrapping_mul(GOLDEN_RATIO).leading_zeros() == level)
-            .map(|(point, _)| point)
-            .collect()
-    };
-    (0..=u64::BITS).rev().map(round).filter(|round: &Vec<_>| !round.is_empty()).collect()
+/// The same full disks, but with space again after the first `ENOSPC`, or right after a short write.
+fn brief_fills(step: &Step, lasting: &[Fill]) -> Vec<Fill> {
+    let mut fills = Vec::new();
+    for (index, fill) in lasting.iter().enumerate() {
+        let can_be_short = match step.action {
+            Action::Write { offset, is_overwrite, .. } => {
+                index > 0 || is_overwrite || offset % BLOCK_BYTES > 0
+            }
+            _ => false,
+        };
+        if can_be_short {
+            fills.push(Fill { failures: Some(2), ..*fill });
+        }
+        if !can_be_short || index + 1 == lasting.len() {
+            fills.push(Fill { failures: Some(1), ..*fill });
+        }
+    }
+    fills
+}
+
+/// The round for one of the `count` points of a pattern. Each round needs a pass over the recording, so each has four times
+/// the points of the one before, at even distances.
+fn round_of(index: usize, count: usize) -> u32 {
+    count.next_power_of_two().ilog2().saturating_sub(index.trailing_zeros()).div_ceil(2)
 }
 
 impl Crash {
@@ -87,7 +128,10 @@ impl Crash {
             ["power_cut", step, reach @ ("near" | "far"), plan] => {
                 Self::PowerCut { step: step.parse().ok()?, is_far: reach == "far", plan: plan.parse().ok()? }
             }
-            ["full_disk", blocks] => Self::FullDisk(Fill { blocks: blocks.parse().ok()? }),
+            ["full_disk", blocks] => Self::FullDisk(Fill { blocks: blocks.parse().ok()?, failures: None }),
+            ["full_disk", blocks, failures] => {
+                Self::FullDisk(Fill { blocks: blocks.parse().ok()?, failures: Some(failures.parse().ok()?) })
+            }
             _ => return None,
         })
     }
@@ -101,28 +145,23 @@ impl fmt::Display for Crash {
             Self::PowerCut { step, is_far, plan } => {
                 write!(f, "{step}:{}:{plan}", if is_far { "far" } else { "near" })
             }
-            Self::FullDisk(fill) => write!(f, "{}", fill.blocks),
+            Self::FullDisk(Fill { blocks, failures: None }) => write!(f, "{blocks}"),
+            Self::FullDisk(Fill { blocks, failures: Some(failures) }) => write!(f, "{blocks}:{failures}"),
         }
     }
 }
 
-/// Its fraction, in 64 bits.
-const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
+pub(super) const BLOCK_BYTES: u64 = 4096;
 
 #[cfg(test)]
 mod tests {
-    use super::{Point, rounds};
+    use super::round_of;
 
     #[test]
-    fn each_round_is_spread_over_the_run() {
-        let points: Vec<_> =
-            (0..400).map(|step| Point { step, faults: Vec::new(), fills: Vec::new() }).collect();
-        let steps: Vec<Vec<_>> =
-            rounds(&points).iter().map(|round| round.iter().map(|it| it.step).collect()).collect();
-        assert_eq!((&steps[0][..], steps.concat().len()), (&[399][..], 400));
-        let early = steps[..steps.len() - 4].concat();
-        assert!(early.len() < 30, "{early:?}");
-        assert!((0..10).all(|tenth| early.iter().any(|step| step / 40 == tenth)), "{early:?}");
-        assert!((0..4).all(|call| early.iter().any(|step| step % 4 == call)), "{early:?}");
+    fn repetitions_follow_the_first_round_and_are_spread_over_the_run() {
+        let round =
+            |number, count| (0..count).filter(|index| round_of(*index, count) == number).collect::<Vec<_>>();
+        assert!((1..40).all(|count| round(0, count) == [0]));
+        assert_eq!(round(1, 400), [128, 256, 384]);
     }
 }

@@ -13,7 +13,7 @@ use super::finding::Finding;
 use super::node::{Node, Space, TIME_MAX};
 use super::points::Crash;
 use super::subject::Subject;
-use super::{calls, export};
+use super::{export, saved};
 use crate::Result;
 use crate::args::ReplayArgs;
 use crate::files::{hide_from_failure, read_json};
@@ -35,6 +35,11 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
     let failure = Path::new(&args.failure);
     let record = read_json(&failure.join(RECORD))?;
     let saved = &record["crash"];
+    if saved["format"].as_u64().is_some_and(|format| format > saved::FORMAT) {
+        return Err(
+            format!("a later release of Samestep saved {}: upgrade to replay it", failure.display()).into()
+        );
+    }
     let (subject, crash) = Subject::of_record(&record, failure)
         .zip(saved["replay"].as_str().and_then(Crash::parse))
         .ok_or_else(|| {
@@ -42,16 +47,16 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
         })?;
 
     let baseline = Baseline::run(subject)?;
-    let has_changed = saved["calls"] != fingerprint(&baseline);
-    if has_changed {
-        note(
-            "warning: the command makes other calls than in the search, so this is another crash. To test a fix, run `samestep crash` again",
-        );
+    let (crash, change) = saved::locate(&baseline, saved, crash);
+    if let Some(change) = change {
+        note(&format!(
+            "warning: {change}, so this crash may differ from the saved one. To test a fix, run `samestep crash` again"
+        ));
     }
-    let finding = Finding::new(&baseline, crash, saved["file"].as_str())?;
+    let finding = Finding::new(&baseline, &baseline.node, crash, saved["file"].as_str())?;
     let (code, text) = if finding.is_failure() {
         (1, format!("{}\n{}", finding.headline(), finding.details(LINES_MAX)))
-    } else if has_changed {
+    } else if change.is_some() {
         (
             INCONCLUSIVE,
             format!(
@@ -80,7 +85,8 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
     if args.logs {
         let of_check =
             finding.check.iter().flat_map(|check| &check.output).map(|bytes| ("check", &bytes[..]));
-        for (name, bytes) in (0..2).map(|index| ("command", finding.aftermath.output(index))).chain(of_check)
+        for (name, bytes) in
+            (0..2).map(|index| ("command", finding.scene.aftermath.output(index))).chain(of_check)
         {
             String::from_utf8_lossy(bytes)
                 .lines()
@@ -89,13 +95,6 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
     }
     print(&text);
     Ok(code)
-}
-
-/// A hash of the calls in the run without faults.
-pub(super) fn fingerprint(baseline: &Baseline) -> u32 {
-    let calls: String =
-        baseline.steps().iter().map(|step| calls::describe(step, baseline.subject())).collect();
-    crc32fast::hash(calls.as_bytes())
 }
 
 /// Prints the system calls of the command until the crash, or those of the check.
@@ -111,11 +110,11 @@ fn trace(baseline: &Baseline, finding: &Finding<'_>, is_check: bool, start: Dura
         }
     }));
     let node = Node { tracer: Some(tracer), ..baseline.node.clone() };
-    match finding.crash {
+    match finding.scene.crash {
         _ if is_check && finding.check.is_none() => {
             return Err("this search had no --check: use --strace alone".into());
         }
-        _ if is_check => drop(node.run_check(&finding.aftermath)?),
+        _ if is_check => drop(node.run_check(&finding.scene.aftermath)?),
         Crash::FullDisk(fill) => drop(baseline.run_on_full_disk(&node, Space::Until(fill))?),
         Crash::Kill { .. } | Crash::PowerCut { .. } => drop(node.run_command(Space::Unlimited, TIME_MAX)?),
     }

@@ -9,6 +9,8 @@ use std::{env, fs};
 
 use serde_json::{Value, json};
 
+use super::machine::mount_points;
+use super::saved::FORMAT;
 use crate::Result;
 use crate::args::{CrashArgs, RESULTS};
 
@@ -20,6 +22,10 @@ pub(super) struct Subject {
     pub(super) command: String,
     pub(super) check: Option<String>,
     pub(super) shares: Vec<PathBuf>,
+    /// A rename across one of these fails with `EXDEV`, as on the machine of the search.
+    pub(super) mounts: Vec<PathBuf>,
+    /// `false` for a saved failure of format 1.
+    pub(super) unbuffers_python: bool,
     /// The paths of results, which the command does not see.
     pub(super) hidden: Vec<PathBuf>,
     /// The value of `PATH`. Other variables may be secrets, so a replay uses its own.
@@ -34,7 +40,10 @@ impl Subject {
     pub(super) fn new(args: &CrashArgs) -> Result<Self> {
         let directory =
             fs::canonicalize(".").map_err(|error| format!("cannot open the current directory: {error}"))?;
-        let results = args.report.iter().map(PathBuf::as_path).chain([&args.output, Path::new(RESULTS)]);
+        // The first find creates the missing parents of the output, and later runs must not notice that.
+        let is_new = |it: &&Path| *it != Path::new("") && it.symlink_metadata().is_err();
+        let output = args.output.ancestors().take_while(is_new).last().unwrap_or(&args.output);
+        let results = args.report.iter().map(PathBuf::as_path).chain([output, Path::new(RESULTS)]);
         let hidden: Vec<PathBuf> = results.map(resolved).collect::<Result<_>>()?;
         let tomorrow =
             humantime::format_rfc3339(SystemTime::now() + Duration::from_secs(24 * 3600)).to_string();
@@ -42,6 +51,8 @@ impl Subject {
             command: args.command.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "),
             check: args.check.clone(),
             shares: args.share.iter().map(absolute).collect::<std::io::Result<_>>()?,
+            mounts: mount_points(&directory, &args.share),
+            unbuffers_python: true,
             hidden,
             directory,
             searched: env::var("PATH").unwrap_or_else(|_| "/usr/local/bin:/usr/bin:/bin".to_owned()),
@@ -72,11 +83,13 @@ impl Subject {
             "version": 1,
             "hidden": texts(&self.hidden),
             "crash": {
+                "format": FORMAT,
                 "directory": self.directory.to_string_lossy(),
                 "output": resolved(output)?.strip_prefix(&self.directory).ok().map(Path::to_string_lossy),
                 "command": self.command,
                 "check": self.check,
                 "shares": texts(&self.shares),
+                "mounts": texts(&self.mounts),
                 "path": self.searched,
                 "date": self.date,
                 // One character per byte.
@@ -105,6 +118,8 @@ impl Subject {
             command: text("command")?,
             check: text("check"),
             shares: paths(&record["crash"]["shares"])?.iter().map(moved).collect(),
+            mounts: paths(&record["crash"]["mounts"]).iter().flatten().map(moved).collect(),
+            unbuffers_python: record["crash"]["format"] == FORMAT,
             hidden: paths(&record["hidden"])?.iter().map(moved).collect(),
             searched: env::join_paths(env::split_paths(&text("path")?).map(|it| moved(&it)))
                 .ok()?

@@ -9,6 +9,8 @@ use samestep_guest::snapshots;
 use samestep_sim::SimContext;
 use samestep_sim::crash::Fill;
 
+use super::node::is_past;
+
 pub(super) struct Sweep {
     /// Each with the time of its call, in order.
     pub(super) fills: Vec<(Duration, Fill)>,
@@ -35,7 +37,7 @@ impl Sweep {
                     break;
                 }
             }
-            if self.end.is_some_and(|end| Instant::now() >= end) {
+            if is_past(self.end) {
                 break;
             }
             if is_child() {

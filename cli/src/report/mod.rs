@@ -1,6 +1,7 @@
 //! The result of a search, or of several shards. Its fields are the keys of the JSON report, and each other format
 //! follows from them.
 
+mod crash;
 mod findings;
 mod html;
 mod junit;
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::Result;
 use crate::files::way_from;
 use crate::terminal::{counted, printable};
+pub(crate) use crash::{CrashCause, CrashSummary, Tally};
 
 /// Reports of releases lack some keys.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -66,23 +68,6 @@ pub(crate) struct Report {
     pub(crate) is_strict: bool,
     #[serde(flatten, skip_deserializing)]
     pub(crate) crash: Option<CrashSummary>,
-}
-
-/// The parts that only `samestep crash` has.
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct CrashSummary {
-    pub(crate) points: usize,
-    pub(crate) points_left: usize,
-    pub(crate) crashes: serde_json::Value,
-    /// Replaces the table of faults.
-    #[serde(skip)]
-    pub(crate) table: Vec<Vec<String>>,
-    /// The numbers of states and points, in words.
-    #[serde(skip)]
-    pub(crate) extent: String,
-    /// The rule that each state must meet.
-    #[serde(skip)]
-    pub(crate) rule: String,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,7 +128,7 @@ pub(crate) struct Cause {
     pub(crate) regression: Option<String>,
     /// The further keys of `samestep crash`, whose failures have no timeline.
     #[serde(flatten, skip_deserializing)]
-    pub(crate) crash: Option<serde_json::Value>,
+    pub(crate) crash: Option<CrashCause>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -293,14 +278,13 @@ impl Report {
 
     /// The verdict in capitals, and the rest of its line.
     fn conclusion(&self) -> (&'static str, String) {
-        let runs =
-            self.crash.as_ref().map_or_else(|| counted(self.runs, "run"), |crash| crash.extent.clone());
+        let runs = self.crash.as_ref().map_or_else(|| counted(self.runs, "run"), CrashSummary::extent);
         match self.verdict {
             Verdict::Inconclusive => ("INCONCLUSIVE", self.reason.clone().unwrap_or_default()),
             Verdict::Failed => ("FAILED", format!("{} of {runs}", self.failed_runs)),
             Verdict::Passed => {
                 if let Some(crash) = &self.crash {
-                    return ("PASSED", format!("{runs}. In each, {}", crash.rule));
+                    return ("PASSED", format!("{runs}. In each state on ext4, {}", crash.rule));
                 }
                 let mut checks = self.evidence.checks();
                 checks.retain(|(_, runs)| *runs > 0);
@@ -364,7 +348,7 @@ impl Report {
     /// The kinds of faults, and then a row for each service. Empty if the search has made no run.
     fn fault_table(&self) -> Vec<Vec<String>> {
         if let Some(crash) = &self.crash {
-            return crash.table.clone();
+            return crash.table();
         }
         let mut kinds =
             Vec::from_iter(self.faults.values().flat_map(BTreeMap::keys).collect::<BTreeSet<_>>());

@@ -1,6 +1,6 @@
 //! `samestep crash`.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 
@@ -33,6 +33,15 @@ const WAYS: &[(&str, &str, [&str; 3])] = &[
     ("", "temporary fsync write rename", [PASS, NO_FSYNC, PASS]),
     ("", "temporary rename write fsync", [NO_FSYNC; 3]),
     ("", "temporary write-some fsync rename", [PASS, PASS, SHORT]),
+    ("", "temporary write-or-repeat fsync rename", [PASS, PASS, SHORT]),
+    ("", "temporary resize write-unchecked fsync rename", [PASS, PASS, SHORT]),
+    ("", "temporary skip write-unchecked fsync rename", [PASS, PASS, SHORT]),
+    ("", "temporary resize allocate write-unchecked fsync rename", [PASS; 3]),
+    ("", "temporary skip punch-unchecked fsync rename", [PASS; 3]),
+    ("", "temporary resize store fsync rename", [PASS; 3]),
+    ("", "temporary write write fsync rename temporary write fsync rename", [PASS; 3]),
+    ("", "temporary write write rename temporary write fsync rename", [PASS, NO_FSYNC, PASS]),
+    ("", "temporary rename write write fsync temporary write fsync rename", [NO_FSYNC; 3]),
     ("", "temporary write fsync unlink rename", [REMOVED, REMOVED, PASS]),
     ("", "temporary write fsync move-aside rename", [REMOVED, REMOVED, PASS]),
     ("", "temporary write fsync link-aside rename", [PASS; 3]),
@@ -48,13 +57,13 @@ const WAYS: &[(&str, &str, [&str; 3])] = &[
     (AFTER_OUTPUT, "open store confirm", [PASS, "data is not synced", PASS]),
 ];
 
-fn directory() -> Result<Project, Missing> {
+pub(crate) fn directory() -> Result<Project, Missing> {
     let project = Project::new("")?;
     project.write("data", "old\n");
     Ok(project)
 }
 
-fn report(project: &Project) -> Value {
+pub(crate) fn report(project: &Project) -> Value {
     serde_json::from_str(&project.read("report.json")).unwrap()
 }
 
@@ -68,7 +77,8 @@ fn each_way_to_save_a_file_has_its_verdicts() {
         let text = project.expect(&arguments, (*remedies != [PASS; 3]).into(), " points");
         let report = report(&project);
         for (fault, remedy) in ["kill", "power_cut", "full_disk"].into_iter().zip(remedies) {
-            let causes = report["causes"].as_array().unwrap().iter().filter(|it| it["fault"] == fault);
+            let causes =
+                report["causes"].as_array().unwrap().iter().filter(|it| it["states"][fault].is_u64());
             let found: Vec<_> = causes
                 .map(|it| it["files"][0] == "data" && it["remedy"].to_string().contains(remedy))
                 .collect();
@@ -121,11 +131,12 @@ fn partial_syncs_and_writes_have_the_recorded_results_of_ext4() {
             "long_write" => "! grep -vx -e 40000 -e -1 $SAMESTEP_STDOUT",
             _ => r#"[ -z "$SAMESTEP_EXIT_CODE" ] || ! ./calls show | grep -v nn"#,
         };
+        // The short write has three states, because space comes back at two moments.
+        let extent = if call == "long_write" { "FAILED: 3 of" } else { "FAILED: 1 of" };
         let text =
             project.expect(&format!("crash --check '{check}' ./calls {call}"), (recorded != "nn").into(), "");
         assert!(
-            recorded == "nn"
-                || text.contains("FAILED: 1 of") && text.contains(&format!("code 1: {recorded}\n")),
+            recorded == "nn" || text.contains(extent) && text.contains(&format!("code 1: {recorded}\n")),
             "{line}: {text}"
         );
     }
@@ -169,7 +180,7 @@ fn a_failure_is_replayed_exported_and_traced() {
         r"kill: sub/a\u{1b}<\nb is empty",
     );
     for page in ["r.md", "r.html"].map(|name| project.read(name)) {
-        assert!(page.contains("1 state") && !page.contains("1 run"), "{page}");
+        assert!(page.contains(" states") && !page.contains(" runs"), "{page}");
     }
     let xml = project.read("report.xml");
     assert_eq!(
@@ -178,7 +189,7 @@ fn a_failure_is_replayed_exported_and_traced() {
             .descendants()
             .filter(|it| it.has_tag_name("failure"))
             .count(),
-        3
+        1
     );
     project.expect("replay sim-failures/1 --export out", 0, "out/files");
     assert_eq!(
@@ -187,14 +198,16 @@ fn a_failure_is_replayed_exported_and_traced() {
     );
     let calls = project.expect("replay sim-failures/1 --strace", 1, r#""link""#);
     assert!(!calls.contains("getdents"), "the trace must end at the kill:\n{calls}");
-    project.expect("replay sim-failures/3 --strace", 1, "No space left");
-    let replayed = project.command("replay sim-failures/2").output().unwrap();
+    project.expect("crash --without kill,power_cut ./save", 1, "full disk");
+    project.expect("replay sim-failures/1 --strace", 1, "No space left");
+    project.expect("crash --without kill,full_disk ./save", 1, "power cut");
+    let replayed = project.command("replay sim-failures/1").output().unwrap();
     assert_eq!(
         (replayed.stdout, replayed.stderr),
-        (project.read("sim-failures/2/report.txt").into(), Vec::new())
+        (project.read("sim-failures/1/report.txt").into(), Vec::new())
     );
     project.script("save", "ls >new; sync new; mv new link");
-    project.expect("replay sim-failures/2", 3, "other calls than in the search");
+    project.expect("replay sim-failures/1", 3, "other calls than in the search");
 }
 
 #[test]
@@ -210,9 +223,14 @@ fn the_command_has_the_tools_the_variables_and_the_input_of_its_user() {
             .env_remove("HOME")
             .env("OTHER", other.path("data"))
             .stdin(File::open(other.path("data")).unwrap());
-        command.output().unwrap().status.code()
+        let output = command.output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.code(), text.contains("standard input as plain text"))
     };
-    assert_eq!([run(""), run(&format!("--share '{}'", other.path("").display()))], [Some(2), Some(1)]);
+    assert_eq!(
+        [run(""), run(&format!("--share '{}'", other.path("").display()))],
+        [(Some(2), false), (Some(1), true)]
+    );
     assert_eq!(other.read("data"), "old\n");
     let replayed =
         project.command("replay sim-failures/1").env("OTHER", other.path("data")).output().unwrap();
@@ -256,7 +274,7 @@ fn the_result_is_equal_with_any_jobs_and_a_generous_time() {
     for check in ["", "--check 'grep -q . data'"] {
         let texts = ["--jobs 1", "--jobs 3", "--time 1h"]
             .map(|it| project.expect(&format!("crash {it} {check} ./save"), 1, "in a write to log13"));
-        assert!(texts.iter().all(|text| *text == texts[0] && text.contains("1 x full disk")), "{texts:#?}");
+        assert!(texts.iter().all(|text| *text == texts[0] && text.contains("full disk: data")), "{texts:#?}");
     }
-    assert_eq!(fs::read_dir(project.path("sim-failures")).unwrap().count(), 2);
+    assert_eq!(["sim-failures/2", "sim-failures/3"].map(|it| project.path(it).exists()), [true, false]);
 }

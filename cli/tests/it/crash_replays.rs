@@ -1,4 +1,4 @@
-//! Failures that a released `samestep crash` has saved.
+//! Replays of failures that `samestep crash` has saved, also in earlier releases.
 
 use std::fs;
 
@@ -27,6 +27,20 @@ fn a_saved_failure_of_each_fault_replays_the_same_crash() {
         let [story, warnings] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
         assert_eq!(output.status.code(), Some(1), "{name}: {warnings}{story}");
         assert_eq!(facts(&story), facts(&golden("report.txt")), "{name}");
-        assert_eq!(warnings, "", "{name}");
+        if name == "full-disk-before-a-hole" {
+            assert!(warnings.contains("may differ from the saved one"), "{warnings}");
+        } else {
+            assert_eq!(warnings, "", "{name}");
+        }
     }
+}
+
+#[test]
+fn another_name_of_a_temporary_file_is_the_same_crash() {
+    let project = require!(Project::new(""));
+    project.write("data", "old\n");
+    project.script("save", "echo new >next$SUFFIX; mv next$SUFFIX data");
+    project.expect("crash ./save", 1, "data has 4 bytes of zeros");
+    let output = project.command("replay sim-failures/1").env("SUFFIX", "x").output().unwrap();
+    assert_eq!((output.status.code(), output.stderr), (Some(1), Vec::new()));
 }

@@ -144,3 +144,15 @@ exec sleep infinity");
         "{report}"
     );
 }
+
+#[test]
+fn a_write_into_a_hole_meets_a_full_disk() {
+    let script = "test ! -e /data/stopped || { echo a hole has stayed >&2; exit 1; }
+        truncate -s 1M /data/table
+        for page in $(seq 20 -1 1); do
+            sleep 0.25; echo . | dd of=/data/table bs=4096 seek=$page conv=notrunc || { : >/data/stopped; exit 1; }
+        done
+        exec sleep infinity";
+    let project = require!(with_script(script, "full_disk"));
+    project.expect("test --runs 8 --fail-fast --shrink 0", 1, "a hole has stayed");
+}

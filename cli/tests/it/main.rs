@@ -4,6 +4,8 @@ mod abandoned;
 mod assertions;
 mod broken_examples;
 mod crash;
+mod crash_causes;
+mod crash_coverage;
 mod crash_replays;
 mod debugger;
 mod disks;

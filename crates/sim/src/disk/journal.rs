@@ -1,6 +1,6 @@
 //! The model of ext4 with its default options. `programs/ext4` holds it to the states of real power cuts.
 //!
-//! All metadata goes through one journal: directory entries, modes, owners, lengths and extents. A power cut keeps these
+//! All metadata goes through one journal: directory entries, modes, owners, times, lengths and extents. A power cut keeps these
 //! changes up to some point, and loses the later ones. A commit makes all of them durable. It happens at the latest
 //! after 5 s, and in the sync of any directory. The sync of a file commits only up to the last change of that file,
 //! because the kernel may have written and committed it right then. For `fdatasync`, a change counts only if the file
@@ -22,13 +22,13 @@ use std::time::Duration;
 
 use samestep_provider_traits::{Attributes, Creation};
 
-use super::Disk;
 use super::choice_site::ChoiceSite;
 use super::contents::{Contents, Covered, Flushed, RangeSet, Undo};
 use super::crash::CrashKind;
 use super::fault_budget::CorruptionMap;
 use super::operation::Request;
-use super::tree::{InodeId, Permissions, Tree};
+use super::tree::{InodeId, Modified, Permissions, Tree};
+use super::{Disk, Plan};
 use crate::kernel::Kernel;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::fault_log::incident::{Happened, Undone};
@@ -57,6 +57,19 @@ struct Transaction {
     touched: BTreeMap<InodeId, usize>,
     /// Number of records that syncs have made durable.
     synced_count: usize,
+    /// Oldest first. They are not records, because replay lines count those.
+    times: Vec<TimeChange>,
+}
+
+/// A change of a modification time. Of the consecutive writes to a file, only the first after a set time has one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TimeChange {
+    inode: InodeId,
+    before: Modified,
+    /// Whether the program has set the new time.
+    is_explicit: bool,
+    /// Number of records up to this change. It is lost with any of them.
+    record_count: usize,
 }
 
 /// One atomic change of metadata.
@@ -162,6 +175,44 @@ impl Disk {
         self.record_entries(now, request);
     }
 
+    /// The change of a modification time that a request would make, if a power cut can undo it.
+    pub(super) fn time_before(&self, request: &Request) -> Option<TimeChange> {
+        self.journal.as_ref()?;
+        let (inode, is_explicit) = match request {
+            Request::SetAttributes { path, attributes } if attributes.modified.is_some() => {
+                (self.tree.peek(path)?, true)
+            }
+            Request::SetFileAttributes { file, attributes } if attributes.modified.is_some() => {
+                (self.inode_of(*file), true)
+            }
+            Request::Open { path, options } if options.creation() == Creation::Empty => {
+                (self.tree.peek(path)?, false)
+            }
+            _ if request.changes_file() => (self.inode_of(request.file()?), false),
+            _ => return None,
+        };
+        let before = self.tree.modified(inode);
+        (is_explicit || before.is_set).then_some(TimeChange { inode, before, is_explicit, record_count: 0 })
+    }
+
+    /// Records that change after its request has succeeded.
+    pub(super) fn journal_time(&mut self, now: SimTime, change: TimeChange) {
+        if let Some(transaction) = self.journal.as_mut().map(|journal| journal.open(now)) {
+            transaction.times.push(TimeChange { record_count: transaction.records.len(), ..change });
+        }
+    }
+
+    /// Whether the program has set a time since the last record, and has not synced it.
+    pub(super) fn has_unsynced_time(&self) -> bool {
+        self.journal.as_ref().and_then(|it| it.transaction.as_ref()).is_some_and(|it| {
+            it.times
+                .iter()
+                .rev()
+                .take_while(|time| time.record_count == it.records.len())
+                .any(|time| time.is_explicit)
+        })
+    }
+
     /// Records a write before it changes the file, if the disk has a journal.
     pub(super) fn journal_write(&mut self, now: SimTime, inode: InodeId, range: &Range<u64>, number: u64) {
         let Some(journal) = &mut self.journal else { return };
@@ -203,8 +254,8 @@ impl Disk {
     /// Applies a power cut to the metadata. Returns the paths that differ from those that the program saw.
     pub(super) fn crash_journal<E>(&mut self, kernel: &mut Kernel<E>, kind: CrashKind) -> Vec<PathBuf> {
         let transaction = self.journal.as_mut().and_then(|journal| journal.transaction.take());
-        let (mut records, synced_count) =
-            transaction.map(|it| (it.records, it.synced_count)).unwrap_or_default();
+        let (mut records, synced_count, times) =
+            transaction.map(|it| (it.records, it.synced_count, it.times)).unwrap_or_default();
         let site = ChoiceSite::CrashNames.of(self.node);
         let mut pick = |bound| kernel.choices.pick(ChoiceFamily::Disk, site, bound);
         let planned =
@@ -214,6 +265,7 @@ impl Disk {
             _ if pick(3) == 0 => records.len(),
             count => records.len() - 1 - usize::try_from(pick(count)).expect("at most all records"),
         });
+        undo_times(&mut self.tree, &times, kept_count + 1);
         let mut changed: BTreeMap<InodeId, RangeSet> = BTreeMap::new();
         for record in records.split_off(kept_count).into_iter().rev() {
             match record.change {
@@ -245,15 +297,17 @@ impl Disk {
         }
     }
 
-    /// A copy of the tree without the last of those changes, and the files whose contents differ in it.
-    pub(super) fn rolled_back(&self, lost_count: usize) -> (Tree, BTreeSet<InodeId>) {
+    /// A copy of the tree without the metadata that a plan loses, and the files whose contents differ in it.
+    pub(super) fn rolled_back(&self, plan: Plan) -> (Tree, BTreeSet<InodeId>) {
+        let lost_count = plan.lost_records;
         let (mut tree, mut changed) = (self.tree.clone(), BTreeSet::new());
         let mut entry_count = tree.change_count().saturating_sub(lost_count);
-        if let Some(Transaction { records, .. }) =
+        if let Some(Transaction { records, times, .. }) =
             self.journal.as_ref().and_then(|it| it.transaction.as_ref())
         {
             let (kept, lost) = records.split_at(records.len() - lost_count);
             entry_count = kept.last().map_or(0, |record| record.entry_count);
+            undo_times(&mut tree, times, kept.len() + usize::from(!plan.loses_times));
             for record in lost.iter().rev() {
                 match &record.change {
                     Change::File(inode, undo) if tree.has_file(*inode) => {
@@ -392,6 +446,7 @@ impl Journal {
             resized: BTreeSet::new(),
             touched: BTreeMap::new(),
             synced_count: 0,
+            times: Vec::new(),
         })
     }
 }
@@ -410,6 +465,8 @@ impl Transaction {
         }
         if self.resized.remove(&inode) || !is_data_only {
             self.synced_count = self.synced_count.max(self.touched.remove(&inode).unwrap_or(0));
+            // The last change of the file may follow any of these.
+            self.times.retain(|time| time.record_count > self.synced_count);
         }
         // The later records of this file are those of its writebacks.
         self.keep_writebacks(|other| other == inode);
@@ -435,6 +492,13 @@ impl Transaction {
 
     fn entry_count(&self) -> usize {
         self.records.last().map_or(0, |record| record.entry_count)
+    }
+}
+
+/// Undoes the changes that follow at least `record_count` records.
+fn undo_times(tree: &mut Tree, times: &[TimeChange], record_count: usize) {
+    for change in times.iter().rev().take_while(|change| change.record_count >= record_count) {
+        tree.restore_modified(change.inode, change.before);
     }
 }
 

@@ -165,6 +165,8 @@ struct Handle {
     is_direct: bool,
     is_append: bool,
     is_closed: bool,
+    /// Whether the write in flight has the changed pages of a mapping.
+    is_storing: bool,
     /// A sync failed, so a later one cannot report which bytes are durable.
     is_poisoned: bool,
     /// The sync of another open file has failed, and the next sync of this one reports that.
@@ -571,6 +573,7 @@ impl Disk {
             is_direct: options.is_direct(),
             is_append: options.is_append(),
             is_closed: false,
+            is_storing: false,
             is_poisoned: false,
             has_unreported_error: false,
             class,

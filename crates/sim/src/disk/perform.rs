@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::faults::DiskFault;
 use super::operation::{Operation, Request, Response};
 use super::tree::InodeId;
-use super::write::Write;
+use super::write::{Demand, Write};
 use super::{Disk, FileId, LockId};
 use crate::disk::choice_site::ChoiceSite;
 use crate::disk::fault_budget::CorruptionMap;
@@ -31,11 +31,15 @@ impl Disk {
     ) -> io::Result<Response> {
         self.tree.user = operation.user.map(|user| Arc::clone(&self.users[user.0 as usize]));
         let action = self.journal_before(kernel, corruption, &operation.request);
+        let earlier_time = self.time_before(&operation.request);
         let creates = kernel.faults.is_keeping() && self.creates(&operation.request);
         let before = self.recorder.is_some().then(|| self.before_call(operation));
         let outcome = self.operate(kernel, corruption, operation);
         self.tree.user = None;
         self.journal_after(kernel.now, &operation.request, action.filter(|_| outcome.is_ok()));
+        if let Some(time) = earlier_time.filter(|_| outcome.is_ok()) {
+            self.journal_time(kernel.now, time);
+        }
         record(kernel, operation, &outcome);
         if let Some(before) = before {
             self.record_call(kernel.now, operation, before, &outcome);
@@ -200,8 +204,8 @@ impl Disk {
         self.check_writable(file)?;
         check_length(length, 0)?;
         let inode = self.inode_of(file);
-        if length > self.tree.file(inode).contents.allocated() {
-            self.reserve_space(kernel, inode, length, length)?;
+        if self.reserve_space(kernel, inode, &(0..length), Demand::Preallocation) < length {
+            return Err(ErrorKind::StorageFull.into());
         }
         let contents = &mut self.tree.file_mut(inode).contents;
         contents.reserve(length);

@@ -1,6 +1,7 @@
 //! Writes to the cache, and the allocation of space for them.
 
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 
 use super::contents::WriteEffect;
 use super::faults::DiskFault;
@@ -17,6 +18,17 @@ pub(super) struct Write {
     pub(super) file: FileId,
     pub(super) offset: u64,
     pub(super) number: u64,
+}
+
+/// The kind of call that needs space.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Demand {
+    /// It can be short.
+    Write,
+    /// The changed pages of a mapping. They get their blocks even on a full disk, because Linux would have raised SIGBUS
+    /// before the program went on.
+    Stores,
+    Preallocation,
 }
 
 impl Disk {
@@ -48,16 +60,15 @@ impl Disk {
                 self.log_fault(kernel, FaultFamily::ShortIo, inode, &(offset + count as u64..end));
             }
         }
-        let allocated = self.tree.file(inode).contents.allocated();
-        if count > 0 && offset + count as u64 > allocated {
-            let least = offset.max(allocated) + unit as u64;
-            let end = match self.reserve_space(kernel, inode, least, offset + count as u64) {
-                Ok(end) => end,
-                // Bytes within the allocated space need no more space.
-                Err(_) if offset < allocated => allocated,
-                Err(error) => return Err(error),
-            };
-            let fits = usize::try_from(end - offset).expect("at most a buffer");
+        if count > 0 {
+            let is_storing = self.handle_mut(file).is_some_and(|handle| handle.is_storing);
+            let demand = if is_storing { Demand::Stores } else { Demand::Write };
+            let allocated = self.tree.file(inode).contents.allocated();
+            let mut end = self.reserve_space(kernel, inode, &(offset..offset + count as u64), demand);
+            if end < offset.max(allocated) + unit as u64 {
+                end = end.min(allocated);
+            }
+            let fits = usize::try_from(end.saturating_sub(offset)).expect("at most a buffer");
             count = count.min(fits - fits % unit);
             if count == 0 {
                 return Err(ErrorKind::StorageFull.into());
@@ -105,39 +116,59 @@ impl Disk {
         WriteEffect::Written
     }
 
-    /// Allocates space for the file up to `end`, or at least up to `least`. Returns the end of the allocated space.
+    /// Allocates space for a range of the file. Returns the offset up to which there is space, at most the end of the range.
     pub(super) fn reserve_space<E>(
         &mut self,
         kernel: &mut Kernel<E>,
         inode: InodeId,
-        least: u64,
-        end: u64,
-    ) -> io::Result<u64> {
+        range: &Range<u64>,
+        demand: Demand,
+    ) -> u64 {
         let allocated = self.tree.file(inode).contents.allocated();
-        let is_full = self.faults.is_full(kernel);
-        if self.free_bytes_min < end - allocated {
-            self.free_bytes_min = self.capacity_bytes.saturating_sub(self.tree.used_bytes());
+        let mut reach = range.end;
+        if range.end > allocated {
+            let is_full = self.faults.is_full(kernel);
+            if self.free_bytes_min < range.end - allocated {
+                self.free_bytes_min = self.capacity_bytes.saturating_sub(self.tree.used_bytes());
+            }
+            reach =
+                if is_full { allocated } else { allocated.saturating_add(self.free_bytes_min).min(reach) };
         }
-        let mut reach =
-            if is_full { allocated } else { allocated.saturating_add(self.free_bytes_min).min(end) };
-        // The rest of the last block is allocated already. A hole gets its blocks too: its write can come from a
-        // mapping, for which Linux would have raised SIGBUS before the program went on.
+        if demand != Demand::Stores && (self.is_filled(kernel.now) || self.recorder.is_some()) {
+            reach = reach.min(self.take_blocks(kernel, inode, range, demand));
+        }
+        self.free_bytes_min -= reach.saturating_sub(allocated);
+        if reach < range.end {
+            self.log_fault(kernel, FaultFamily::NoSpace, inode, &(reach..range.end));
+        }
+        reach
+    }
+
+    /// Takes blocks from a disk that a fault fills. Returns the offset of the first page that gets none.
+    fn take_blocks<E>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        inode: InodeId,
+        range: &Range<u64>,
+        demand: Demand,
+    ) -> u64 {
         let contents = &self.tree.file(inode).contents;
         let block_bytes = contents.page_bytes();
-        let owned = allocated.max(contents.len()).next_multiple_of(block_bytes);
-        let needed = end.saturating_sub(owned).div_ceil(block_bytes);
-        if self.is_filled(kernel.now) {
-            let free = if least < end { self.take_last_blocks(kernel, needed) } else { 0 };
-            reach = reach.min(owned + free * block_bytes);
+        let gaps = contents.pages_without_blocks(range);
+        let needed = gaps.iter().map(|gap| gap.end - gap.start).sum::<u64>() / block_bytes;
+        let granted = match &mut self.recorder {
+            Some(recorder) => recorder.allocate(needed),
+            None if demand == Demand::Write => self.take_last_blocks(kernel, needed),
+            None => 0,
+        };
+        let mut free_bytes = granted * block_bytes;
+        for gap in gaps {
+            if free_bytes < gap.end - gap.start {
+                return gap.start + free_bytes;
+            }
+            free_bytes -= gap.end - gap.start;
         }
-        if let Some(free) = self.recorder.as_mut().and_then(|recorder| recorder.allocate(needed)) {
-            reach = reach.min(owned + free * block_bytes);
-        }
-        self.free_bytes_min -= reach - allocated;
-        if reach < end {
-            self.log_fault(kernel, FaultFamily::NoSpace, inode, &(reach..end));
-        }
-        if reach < least { Err(ErrorKind::StorageFull.into()) } else { Ok(reach) }
+        range.end
     }
 }
 

@@ -352,7 +352,7 @@ impl File for SimFile {
 
     fn note_mapped_writes(&self, are_in_flight: bool) {
         enter(self.open.boot_id.world, |core| {
-            core.disks.record_mapped_writes(self.open.file.node, core.kernel.now, are_in_flight);
+            core.disks.record_mapped_writes(self.open.file, core.kernel.now, are_in_flight);
         });
     }
 

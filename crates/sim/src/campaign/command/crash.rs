@@ -1,5 +1,6 @@
 //! Runs, recordings and files of failures for `samestep crash`.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -17,10 +18,13 @@ use crate::scenario::Test;
 use crate::scenario::context::SimContext;
 use crate::world::enter;
 
-/// Makes the run of a seed. Returns its first failure, and its warnings.
-pub fn run_once(seed: u64, define: &(dyn Fn(&mut Test) + Sync)) -> (Option<String>, Vec<String>) {
+/// Makes the run of a seed. Returns its first failure, and its warnings by their keys.
+pub fn run_once(
+    seed: u64,
+    define: &(dyn Fn(&mut Test) + Sync),
+) -> (Option<String>, BTreeMap<String, String>) {
     let outcome = test_scenario(define).run(&Request::of_seed(seed));
-    (outcome.failure().map(ToString::to_string), outcome.report.diagnostics.warnings.into_values().collect())
+    (outcome.failure().map(ToString::to_string), outcome.report.diagnostics.warnings)
 }
 
 /// Calls `run` for each item, on `jobs` threads.

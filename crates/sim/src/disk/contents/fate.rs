@@ -40,8 +40,7 @@ impl Contents {
         for (write, units) in writes.iter().rev().take(write_count) {
             fates.push(Fate::WithoutWrite(*write));
             // A store often rewrites a large block for a few changes.
-            let mut changed =
-                units.iter().filter(|unit| unit.iter().any(|it| it.bytes != self.on_medium(it.sector)));
+            let mut changed = units.iter().filter(|unit| self.is_changed(unit));
             if units.len() > 1
                 && let Some(last) = changed.next_back()
             {
@@ -51,6 +50,16 @@ impl Contents {
         }
         fates.extend((1..=self.earlier_lengths().len().min(write_count)).map(Fate::Before));
         fates
+    }
+
+    /// On ext4, the loss of each changed page of a long write that [`Self::fates`] leaves out.
+    pub(in crate::disk) fn further_page_losses(&self) -> Vec<Fate> {
+        let mut writes: BTreeMap<u64, Vec<Fate>> = BTreeMap::new();
+        let dirty = self.dirty_data(0);
+        for page in self.units(&dirty.sectors, true).filter(|page| self.is_changed(page)) {
+            writes.entry(last_write(page)).or_default().push(Fate::WithoutUnit(page[0].sector));
+        }
+        writes.values().filter_map(|fates| fates.get(UNITS_MAX..fates.len() - 1)).flatten().copied().collect()
     }
 
     /// The start of the middle one of the pages that a write would change, if it changes several.
@@ -126,7 +135,21 @@ impl Contents {
             let ranges = &mut ranges[usize::from(is_kept)];
             match ranges.last_mut() {
                 Some(last) if last.end == range.start => last.end = range.end,
-                _ => ranges.push(range),
+                _ => {
+                    // The sector can begin with bytes that were synced, or that an earlier writeback has saved.
+                    let earlier = index.ok().filter(|_| !is_kept).map(|index| kept[index].bytes.clone());
+                    let limit = if earlier.is_some() {
+                        to_index(len.saturating_sub(range.start))
+                    } else {
+                        cached.written.start
+                    };
+                    let stored = earlier.unwrap_or_else(|| self.on_medium(cached.sector));
+                    let equal =
+                        stored.iter().zip(&cached.bytes).take(limit).take_while(|(old, new)| old == new);
+                    ranges.extend(
+                        Some(range.start + equal.count() as u64..range.end).filter(|it| !it.is_empty()),
+                    );
+                }
             }
         }
         ranges
@@ -158,6 +181,10 @@ impl Contents {
         (len, hash)
     }
 
+    fn is_changed(&self, unit: &[&Cached]) -> bool {
+        unit.iter().any(|it| it.bytes != self.on_medium(it.sector))
+    }
+
     fn units<'a, 'b>(
         &self,
         sectors: &'a [&'b Cached],
@@ -171,5 +198,5 @@ fn last_write(unit: &[&Cached]) -> u64 {
     unit.iter().map(|cached| cached.last_write).max().unwrap_or(0)
 }
 
-/// Of a long write, only this many first units and the last one are lost alone.
+/// Of a long write, [`Contents::fates`] loses only this many first units and the last one alone.
 const UNITS_MAX: usize = 16;

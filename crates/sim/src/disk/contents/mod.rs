@@ -44,6 +44,8 @@ pub(super) struct Contents {
     allocated: u64,
     /// The largest `allocated` before a truncation since the last sync.
     allocated_before_cut: u64,
+    /// Length up to which the program has reserved blocks, so that the file has no holes there.
+    preallocated: u64,
     /// The pages that were written. The others are holes, or preallocated.
     data_pages: RangeSet,
     pages: Box<DirtyPages>,
@@ -54,6 +56,8 @@ pub(super) struct Contents {
 pub(super) struct Shape {
     len: u64,
     allocated: u64,
+    #[serde(default)]
+    preallocated: u64,
     data_pages: RangeSet,
 }
 
@@ -127,6 +131,7 @@ impl Contents {
             bad: Vec::new(),
             allocated: 0,
             allocated_before_cut: 0,
+            preallocated: 0,
             data_pages: RangeSet::default(),
             pages: Box::default(),
         }
@@ -137,17 +142,23 @@ impl Contents {
         let len = bytes.len() as u64;
         let mut data_pages = RangeSet::default();
         data_pages.insert(0..len);
-        Self::from_parts(sector_bytes, Shape { len, allocated: len, data_pages }, [(0, bytes)].into_iter())
+        let shape = Shape { len, allocated: len, preallocated: 0, data_pages };
+        Self::from_parts(sector_bytes, shape, [(0, bytes)].into_iter())
     }
 
     pub(super) fn shape(&self) -> Shape {
-        Shape { len: self.len, allocated: self.allocated, data_pages: self.data_pages.clone() }
+        Shape {
+            len: self.len,
+            allocated: self.allocated,
+            preallocated: self.preallocated,
+            data_pages: self.data_pages.clone(),
+        }
     }
 
     /// A durable file with these bytes at their offsets.
     pub(super) fn from_parts<'a>(
         sector_bytes: usize,
-        Shape { len, allocated, data_pages }: Shape,
+        Shape { len, allocated, preallocated, data_pages }: Shape,
         parts: impl Iterator<Item = (u64, &'a [u8])>,
     ) -> Self {
         let mut media = Media::default();
@@ -161,6 +172,7 @@ impl Contents {
             len_least: len,
             written_len: len,
             allocated,
+            preallocated,
             data_pages,
             ..Self::new(sector_bytes)
         }
@@ -213,6 +225,7 @@ impl Contents {
             self.cut_from = self.cut_from.min(end_of_sector);
             self.allocated_before_cut = self.allocated_before_cut.max(self.allocated);
             self.allocated = self.allocated.min(len);
+            self.preallocated = self.preallocated.min(len);
             self.jumps.truncate(self.jumps.partition_point(|jump| jump.start < len));
             if let Some(last) = self.jumps.last_mut() {
                 last.end = last.end.min(len);
@@ -227,6 +240,15 @@ impl Contents {
     /// Allocates space on the device for all bytes before `len`.
     pub(super) fn reserve(&mut self, len: u64) {
         self.allocated = self.allocated.max(len);
+        self.preallocated = self.preallocated.max(len);
+    }
+
+    /// The whole pages that overlap `range` and have no block: holes, and pages beyond the end.
+    pub(super) fn pages_without_blocks(&self, range: &Range<u64>) -> Vec<Range<u64>> {
+        let size = self.page_bytes();
+        let start = (range.start / size * size).max(self.preallocated.next_multiple_of(size));
+        let gaps = self.data_pages.gaps(start..range.end.next_multiple_of(size)).into_iter();
+        gaps.map(|gap| gap.start.next_multiple_of(size)..gap.end).filter(|gap| !gap.is_empty()).collect()
     }
 
     /// The data of a sync that follows write number `write`. Without a range of bytes, it covers the whole file.
@@ -439,6 +461,7 @@ impl Contents {
     pub(super) fn after_crash(&mut self, len: u64, is_cut_lost: bool, sectors: Vec<(u64, Box<[u8]>)>) {
         if is_cut_lost {
             self.allocated = self.allocated.max(self.allocated_before_cut);
+            self.preallocated = self.preallocated.max(self.allocated_before_cut);
         } else {
             self.apply_cut();
         }
@@ -454,6 +477,7 @@ impl Contents {
         (self.len, self.durable_len, self.len_least, self.allocated) =
             (len, len, len, self.allocated.min(len));
         self.written_len = len;
+        self.preallocated = self.preallocated.min(len);
     }
 
     /// The bytes of `sector` on the medium. Truncated bytes are zeros.

@@ -38,6 +38,17 @@ impl RangeSet {
         self.0.iter().map(|(start, end)| *start..*end)
     }
 
+    /// The parts of `range` that are not in the set, in order.
+    pub(in crate::disk) fn gaps(&self, mut range: Range<u64>) -> Vec<Range<u64>> {
+        let mut gaps = Vec::new();
+        while let Some(other) = self.last_overlap(&range) {
+            gaps.push(other.end..range.end);
+            range.end = other.start;
+        }
+        gaps.push(range);
+        gaps.into_iter().rev().filter(|gap| !gap.is_empty()).collect()
+    }
+
     fn last_overlap(&self, range: &Range<u64>) -> Option<Range<u64>> {
         let (&start, &end) = self.0.range(..range.end).next_back()?;
         (range.start < end && !range.is_empty()).then_some(start..end)
@@ -60,6 +71,8 @@ mod tests {
             let start = draw(60);
             let range = start..start + draw(12);
             assert_eq!(ranges.overlaps(&range), range.clone().any(|number| numbers.contains(&number)));
+            let absent = range.clone().filter(|number| !numbers.contains(number));
+            assert!(ranges.gaps(range.clone()).into_iter().flatten().eq(absent));
             if draw(2) == 0 {
                 ranges.insert(range.clone());
                 numbers.extend(range);

@@ -24,6 +24,7 @@ pub(in crate::disk) struct Size {
     len: u64,
     durable_len: u64,
     allocated: u64,
+    preallocated: u64,
 }
 
 /// The part of a file that a truncation to `len` removes.
@@ -64,7 +65,7 @@ impl Contents {
                 self.make_dirty(&(self.len..self.len.next_multiple_of(self.page_bytes())));
             }
         }
-        self.size() != *size
+        Size { preallocated: size.preallocated, ..self.size() } != *size
     }
 
     /// Whether an `fdatasync` has to commit the last change, which has this record.
@@ -115,7 +116,12 @@ impl Contents {
     }
 
     pub(super) fn size(&self) -> Size {
-        Size { len: self.len, durable_len: self.durable_len, allocated: self.allocated }
+        Size {
+            len: self.len,
+            durable_len: self.durable_len,
+            allocated: self.allocated,
+            preallocated: self.preallocated,
+        }
     }
 
     fn restore_size(&mut self, size: Size, changed: &mut RangeSet) {
@@ -123,6 +129,7 @@ impl Contents {
         self.len = size.len;
         self.durable_len = size.durable_len;
         self.allocated = size.allocated;
+        self.preallocated = size.preallocated;
     }
 
     fn restore_tail(&mut self, mut tail: Tail, is_zeroed: bool) {

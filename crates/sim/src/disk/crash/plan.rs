@@ -3,7 +3,7 @@
 //! The loss of each write at each later point would give quadratically many states. So a point loses only recent
 //! writes alone. An older one is lost at its last chance: before the sync of its file, or at the end.
 //!
-//! Replay lines select a plan by its index, so the order must not change.
+//! Replay lines select a plan by its index, so the order must not change, and new kinds of plans come last.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +22,8 @@ use crate::kernel::{Kernel, NodeId};
 pub struct Plan {
     /// Number of the last changes of metadata that are lost.
     pub(in crate::disk) lost_records: usize,
+    /// Whether the modification times are lost that follow the last surviving change.
+    pub(in crate::disk) loses_times: bool,
     /// The fate of all files but the exception.
     pub(super) fate: Fate,
     pub(super) exception: Option<(InodeId, Fate)>,
@@ -54,11 +56,22 @@ impl Reach {
 
 impl Plan {
     /// The files are as after a kill.
-    pub const KEEPS_ALL: Self = Self { lost_records: 0, fate: Fate::Kept, exception: None };
+    pub const KEEPS_ALL: Self =
+        Self { lost_records: 0, loses_times: false, fate: Fate::Kept, exception: None };
 
-    /// Whether directory entries, modes or lengths are rolled back.
+    /// Whether directory entries, modes, times or lengths are rolled back.
     pub const fn loses_metadata(self) -> bool {
-        self.lost_records > 0
+        self.lost_records > 0 || self.loses_times
+    }
+
+    /// Makes the surviving data of each file durable, and drops the rest.
+    pub(super) fn apply_to_data(self, tree: &mut Tree, is_ext4: bool) {
+        for inode in tree.files().map(|(inode, _)| inode).collect::<Vec<_>>() {
+            let contents = &mut tree.file_mut(inode).contents;
+            let (left, extents) = Survivor::planned(contents, self.fate_of(inode), is_ext4);
+            contents.lose_extents(&extents);
+            contents.after_crash(left.len, left.is_cut_lost, left.sectors);
+        }
     }
 
     pub(super) fn fate_of(self, inode: InodeId) -> Fate {
@@ -103,28 +116,31 @@ impl Disk {
         }
         if let [latest, _, ..] = dirty[..] {
             plans.extend([Fate::OnlyLength, Fate::Lost].map(|fate| Plan { fate, ..Plan::KEEPS_ALL }));
-            plans.push(Plan { lost_records: 0, fate: Fate::Lost, exception: Some((latest, Fate::Kept)) });
+            plans.push(Plan { fate: Fate::Lost, exception: Some((latest, Fate::Kept)), ..Plan::KEEPS_ALL });
         }
         let count = if reach.records == 0 { 0 } else { self.unsynced_record_count() };
         for lost_records in (1..=count).filter(|lost| *lost <= reach.records || *lost == count) {
             plans.extend([Fate::Kept, Fate::OnlyLength, Fate::Lost].map(|fate| Plan {
                 lost_records,
                 fate,
-                exception: None,
+                ..Plan::KEEPS_ALL
             }));
+        }
+        let is_whole = |inode: &InodeId| reach.whole_file == Some(*inode) || reach.writes == usize::MAX;
+        for inode in dirty.into_iter().filter(|inode| self.journal.is_some() && is_whole(inode)) {
+            let fates = self.tree.file(inode).contents.further_page_losses().into_iter();
+            plans.extend(fates.map(|fate| Plan { exception: Some((inode, fate)), ..Plan::KEEPS_ALL }));
+        }
+        if reach.records > 0 && self.has_unsynced_time() {
+            plans.push(Plan { loses_times: true, ..Plan::KEEPS_ALL });
         }
         plans
     }
 
     /// A copy of the files after this power cut.
     pub(in crate::disk) fn tree_after(&self, plan: Plan) -> Tree {
-        let (mut tree, _) = self.rolled_back(plan.lost_records);
-        for inode in tree.files().map(|(inode, _)| inode).collect::<Vec<_>>() {
-            let contents = &mut tree.file_mut(inode).contents;
-            let (left, extents) = Survivor::planned(contents, plan.fate_of(inode), self.journal.is_some());
-            contents.lose_extents(&extents);
-            contents.after_crash(left.len, left.is_cut_lost, left.sectors);
-        }
+        let (mut tree, _) = self.rolled_back(plan);
+        plan.apply_to_data(&mut tree, self.journal.is_some());
         tree
     }
 }

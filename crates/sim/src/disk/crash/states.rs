@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use samestep_provider_traits::FileKind;
 use xxhash_rust::xxh3::xxh3_64;
@@ -49,6 +50,8 @@ pub struct State {
 #[derive(Debug)]
 pub(in crate::disk) struct States {
     scope: Scope,
+    /// Whether states can differ in modification times alone.
+    pub(super) has_times: bool,
     /// Each file has the durable length and the number of dirty sectors for which its states are valid.
     files: BTreeMap<InodeId, ((u64, usize), Fates)>,
     view: Option<View>,
@@ -59,7 +62,8 @@ type Fates = BTreeMap<Fate, FileState>;
 /// The scope after the loss of some metadata.
 #[derive(Debug)]
 struct View {
-    lost_records: usize,
+    /// The `lost_records` and `loses_times` of its plans.
+    losses: (usize, bool),
     /// See [`Disk::rolled_back`]. `None` if nothing is lost.
     copy: Option<(Tree, BTreeSet<InodeId>)>,
     /// Each has a hash of its path and its mode.
@@ -95,15 +99,15 @@ impl FileState {
 }
 
 impl State {
-    /// The indices of the files that have neither of their `allowed` states.
-    pub fn other_than(&self, allowed: &[[FileState; 2]]) -> Vec<usize> {
-        (0..allowed.len()).filter(|index| !allowed[*index].contains(&self.files[*index])).collect()
+    /// The indices of the files that are not as `expected`.
+    pub fn other_than(&self, expected: &[FileState]) -> Vec<usize> {
+        (0..expected.len()).filter(|index| expected[*index] != self.files[*index]).collect()
     }
 }
 
 impl States {
     pub(in crate::disk) const fn new(scope: Scope) -> Self {
-        Self { scope, files: BTreeMap::new(), view: None }
+        Self { scope, has_times: false, files: BTreeMap::new(), view: None }
     }
 
     /// Must follow each change of the disk, with the file that the program has changed.
@@ -115,12 +119,12 @@ impl States {
     }
 
     pub(in crate::disk) fn plans(&mut self, disk: &Disk, reach: Reach) -> Vec<Plan> {
-        let view = self.take_view(disk, 0);
+        let view = self.take_view(disk, Plan::KEEPS_ALL);
         disk.plans(self.view.insert(view).entries.iter().filter_map(|(_, inode)| *inode), reach)
     }
 
     pub(in crate::disk) fn after(&mut self, disk: &Disk, plan: Plan) -> State {
-        let mut view = self.take_view(disk, plan.lost_records);
+        let mut view = self.take_view(disk, plan);
         let mut state = view.uniform.remove(&plan.fate).unwrap_or_else(|| {
             let files: Vec<_> =
                 view.entries.iter().map(|(_, inode)| self.file(disk, &view, *inode, plan.fate)).collect();
@@ -140,18 +144,20 @@ impl States {
         state
     }
 
-    fn take_view(&mut self, disk: &Disk, lost_records: usize) -> View {
-        self.view.take().filter(|view| view.lost_records == lost_records).unwrap_or_else(|| {
-            let copy = (lost_records > 0).then(|| disk.rolled_back(lost_records));
+    fn take_view(&mut self, disk: &Disk, plan: Plan) -> View {
+        let losses = (plan.lost_records, plan.loses_times);
+        self.view.take().filter(|view| view.losses == losses).unwrap_or_else(|| {
+            let copy = plan.loses_metadata().then(|| disk.rolled_back(plan));
             let tree = copy.as_ref().map_or(&disk.tree, |(tree, _)| tree);
-            let entry = |path: &Path, inode| (key_of(tree, path, inode), inode);
+            let time = |inode| if self.has_times { time_key_of(tree, inode) } else { 0 };
+            let entry = |path: &Path, inode| (key_of(tree, path, inode) ^ time(inode), inode);
             let entries = match &self.scope {
                 Scope::Below(top) => {
                     tree.below(top).iter().map(|(path, inode)| entry(path, Some(*inode))).collect()
                 }
                 Scope::Paths(paths) => paths.iter().map(|path| entry(path, tree.peek(path))).collect(),
             };
-            View { lost_records, copy, entries, uniform: BTreeMap::new() }
+            View { losses, copy, entries, uniform: BTreeMap::new() }
         })
     }
 
@@ -179,6 +185,15 @@ pub(in crate::disk) fn key_of(tree: &Tree, path: &Path, inode: Option<InodeId>) 
     hash_of(path)
         ^ u64::from(mode)
         ^ owner.map_or(0, |it| u64::from(it.user) << 12 ^ u64::from(it.group) << 32)
+}
+
+/// A hash of the modification time of a file. All times from writes count as one, or no two states would be equal.
+pub(super) fn time_key_of(tree: &Tree, inode: Option<InodeId>) -> u64 {
+    let modified = inode.filter(|it| tree.has_file(*it)).map(|it| tree.modified(it)).filter(|it| it.is_set);
+    modified.map_or(0, |it| {
+        let distance = it.time.duration_since(UNIX_EPOCH).unwrap_or_else(|earlier| earlier.duration());
+        xxh3_64(&distance.as_nanos().to_le_bytes())
+    })
 }
 
 pub(in crate::disk) fn hash_of(path: &Path) -> u64 {

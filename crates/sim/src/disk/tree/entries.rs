@@ -97,6 +97,20 @@ impl Tree {
         Ok(())
     }
 
+    /// Gives `path` the file that `other` has there, or removes it if `other` has none.
+    pub(in crate::disk) fn copy_file_from(&mut self, other: &Self, path: &Path) -> io::Result<()> {
+        if self.peek(path).is_some() {
+            self.remove(path)?;
+        }
+        if let Some(source) = other.peek(path).filter(|inode| other.has_file(*inode)) {
+            self.create_dir_all(path.parent().unwrap_or(path))?;
+            let mut copy = other.inodes[&source].clone();
+            copy.clear_links();
+            self.add(self.free_name(path)?, copy);
+        }
+        Ok(())
+    }
+
     pub(in crate::disk) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         let inode = self.find_entry(from)?;
         let (from_name, to_name) = (self.split(from)?, self.split(to)?);

@@ -46,8 +46,7 @@ pub(super) enum Kind {
     Alias(InodeId),
 }
 
-/// Permissions, times and link count. Only the ext4 model rolls back permissions in a power cut, and none rolls back
-/// times.
+/// Permissions, times and link count. Only the ext4 model rolls back permissions and modification times in a power cut.
 #[derive(Clone, Debug)]
 pub(super) struct Stat {
     pub(super) mode: u32,
@@ -55,6 +54,8 @@ pub(super) struct Stat {
     pub(super) owner: Option<Owner>,
     created: SystemTime,
     pub(super) modified: SystemTime,
+    /// Whether `modified` was given explicitly, and no write has followed.
+    pub(super) is_time_set: bool,
     pub(super) changed: SystemTime,
     accessed: SystemTime,
     pub(super) links: u64,
@@ -124,7 +125,7 @@ impl Inode {
                 Kind::Socket => Metadata::new(FileKind::Socket, 0),
             },
         };
-        let &Stat { mode, owner, created, modified, changed, accessed, links } = self.stat();
+        let &Stat { mode, owner, created, modified, changed, accessed, links, .. } = self.stat();
         (metadata.mode, metadata.links) = (Some(mode), Some(links));
         (metadata.created, metadata.modified) = (Some(created), Some(modified));
         metadata.changed = Some(changed);
@@ -148,6 +149,7 @@ impl Stat {
             owner: None,
             created: now,
             modified: now,
+            is_time_set: false,
             changed: now,
             accessed: now,
             links: 0,
@@ -158,6 +160,7 @@ impl Stat {
         self.mode = attributes.mode.unwrap_or(self.mode) & MODE_BITS;
         self.owner = attributes.owner.or(self.owner);
         self.modified = attributes.modified.unwrap_or(self.modified);
+        self.is_time_set |= attributes.modified.is_some();
         self.accessed = attributes.accessed.unwrap_or(self.accessed);
     }
 

@@ -28,6 +28,14 @@ pub(super) type InodeId = u32;
 /// A mode and an owner.
 pub(super) type Permissions = (u32, Option<Owner>);
 
+/// A modification time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Modified {
+    pub(super) time: SystemTime,
+    /// Whether it comes from `utimensat` or from a preloaded file, and not from a write.
+    pub(super) is_set: bool,
+}
+
 /// A directory, and a name in it.
 type Name = (InodeId, OsString);
 
@@ -113,9 +121,22 @@ impl Tree {
         is_changed
     }
 
+    pub(super) fn modified(&self, inode: InodeId) -> Modified {
+        let stat = self.inodes[&inode].stat();
+        Modified { time: stat.modified, is_set: stat.is_time_set }
+    }
+
+    /// Sets the modification time of an inode, if it still exists.
+    pub(super) fn restore_modified(&mut self, inode: InodeId, modified: Modified) {
+        if let Some(stat) = self.inodes.get_mut(&inode).map(Inode::stat_mut) {
+            stat.modified = modified.time;
+            stat.is_time_set = modified.is_set;
+        }
+    }
+
     /// Updates the times of the last modification and change.
     pub(super) fn touch(&mut self, inode: InodeId) {
-        self.stat_mut(inode).modified = self.now;
+        self.restore_modified(inode, Modified { time: self.now, is_set: false });
         self.stat_mut(inode).changed = self.now;
     }
 

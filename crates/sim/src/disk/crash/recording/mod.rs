@@ -13,9 +13,10 @@ use std::time::{Duration, SystemTime};
 use samestep_provider_traits::simulator::{Contents, User};
 use samestep_provider_traits::{Attributes, Creation, NewEntry};
 
+use crate::disk::journal::Journal;
 use crate::disk::operation::{Operation, Request, Response};
 use crate::disk::tree::{InodeId, Tree};
-use crate::disk::{Disk, Disks, Reach, UserId};
+use crate::disk::{Disk, Disks, FileId, Plan, Reach, UserId, contents};
 use crate::kernel::NodeId;
 use crate::kernel::time::SimTime;
 use snapshot::{Footprint, Snapshot};
@@ -25,6 +26,8 @@ use snapshot::{Footprint, Snapshot};
 pub struct Recording {
     /// The disk before the first step. It has each file that the run has preloaded at any time.
     pub before: Snapshot,
+    /// The disk after the last step, with all unsynced changes.
+    pub after: Arc<Snapshot>,
     /// The first is [`Action::Start`], and the last is [`Action::End`].
     pub steps: Vec<Step>,
     /// The entries that the run has looked at.
@@ -33,6 +36,8 @@ pub struct Recording {
     pub is_cut_short: bool,
     events: Vec<(SimTime, Event)>,
     users: Vec<Arc<User>>,
+    /// The removed files and the journal. A forked run exits without freeing them, which would copy each of their pages.
+    remains: (Vec<contents::Contents>, Option<Journal>),
 }
 
 /// A moment after which a crash can have another result.
@@ -48,6 +53,8 @@ pub struct Step {
     pub file: Option<u32>,
     /// Number of new blocks that it needs.
     pub blocks: u64,
+    /// The length of the open file before the call.
+    pub earlier_len: u64,
     /// The lengths of standard output and standard error so far.
     pub output: [usize; 2],
     /// Whether earlier stores to a mapping are still on their way to the disk. Linux has no such moment.
@@ -99,15 +106,20 @@ pub enum Action {
     Unlink,
     RemoveDirectory,
     SetPermissions,
+    /// Sets the modification time.
+    SetTime,
     Output,
     End,
 }
 
-/// The point at which the disk gets full, and stays so.
+/// The point at which the disk gets full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fill {
     /// Number of blocks that the program gets until then. Those that it frees go to another writer.
     pub blocks: u64,
+    /// The space comes back after this many requests have failed. With `None`, the disk stays full. After a short write,
+    /// a node makes one failing request that the program does not see.
+    pub failures: Option<u8>,
 }
 
 #[derive(Debug)]
@@ -159,7 +171,11 @@ impl Recording {
     /// The changes that power cuts after a step lose alone. Only a last chance to lose a change has a far reach.
     pub fn reach(&self, step: usize, is_far: bool) -> Option<Reach> {
         if is_far {
-            let Some(next) = self.steps.get(step + 1) else { return Some(Reach::ALL) };
+            if step + 1 == self.steps.len() {
+                return Some(Reach::ALL);
+            }
+            let is_time = |step: &Step| step.action == Action::SetTime;
+            let next = self.steps[step + 1..].iter().find(|it| is_time(&self.steps[step]) || !is_time(it))?;
             return matches!(next.action, Action::Sync { .. } | Action::SyncDirectory)
                 .then_some(Reach::before_sync(next.file));
         }
@@ -181,13 +197,16 @@ impl Disks {
         );
         disk.sector_bytes = SECTOR_BYTES;
         disk.tree = start.map_or_else(|| Tree::new(SECTOR_BYTES, disk.tree.now), |start| start.0.clone());
+        Plan::KEEPS_ALL.apply_to_data(&mut disk.tree, true);
         let recording = Recording {
             before: Snapshot(disk.tree.clone()),
+            after: Arc::new(Snapshot(Tree::new(SECTOR_BYTES, disk.tree.now))),
             steps: Vec::new(),
             footprint: Footprint::default(),
             is_cut_short: false,
             events: Vec::new(),
             users: Vec::new(),
+            remains: (Vec::new(), None),
         };
         let mut recorder = Recorder {
             recording,
@@ -217,8 +236,13 @@ impl Disks {
         recorder.add_step(now, Action::Output, PathBuf::new(), None);
     }
 
-    pub(crate) fn record_mapped_writes(&mut self, node: NodeId, now: SimTime, are_in_flight: bool) {
-        let Some(recorder) = &mut self.nodes[node.0 as usize].recorder else { return };
+    /// A node calls this before and after each write of a mapping's pages. `are_in_flight` stays true until the last one ends.
+    pub(crate) fn record_mapped_writes(&mut self, file: FileId, now: SimTime, are_in_flight: bool) {
+        let disk = &mut self.nodes[file.node.0 as usize];
+        if let Some(handle) = disk.handle_mut(file) {
+            handle.is_storing = are_in_flight && !handle.is_storing;
+        }
+        let Some(recorder) = &mut disk.recorder else { return };
         recorder.is_amid_stores = are_in_flight;
         // The output of a turn arrives before the stores that have preceded it.
         if let Some(last) = recorder.recording.steps.last_mut()
@@ -228,13 +252,29 @@ impl Disks {
         }
     }
 
+    /// Moves the contents of all files into the recording, so the run must end after this.
     pub(crate) fn end_recording(&mut self, node: NodeId, now: SimTime) -> Recording {
         let disk = &mut self.nodes[node.0 as usize];
         let mut recorder = disk.recorder.take().expect("a recording must have begun");
         recorder.is_amid_stores = false;
         recorder.add_step(now, Action::End, PathBuf::new(), None);
         recorder.recording.before.0.next_inode = disk.tree.next_inode;
-        Recording { users: disk.users.clone(), ..recorder.recording }
+        let inodes: Vec<InodeId> = disk.tree.files().map(|(inode, _)| inode).collect();
+        let take = |inode| {
+            let empty = contents::Contents::new(SECTOR_BYTES);
+            (inode, std::mem::replace(&mut disk.tree.file_mut(inode).contents, empty))
+        };
+        let taken: Vec<_> = inodes.into_iter().map(take).collect();
+        let (mut after, _) = disk.rolled_back(Plan::KEEPS_ALL);
+        for (inode, contents) in taken {
+            if after.has_file(inode) {
+                after.file_mut(inode).contents = contents;
+            } else {
+                recorder.recording.remains.0.push(contents);
+            }
+        }
+        recorder.recording.remains.1 = disk.journal.replace(Journal::default());
+        Recording { after: Arc::new(Snapshot(after)), users: disk.users.clone(), ..recorder.recording }
     }
 }
 
@@ -271,11 +311,7 @@ impl Disk {
             }
             _ => None,
         };
-        Before {
-            next_inode: self.tree.next_inode,
-            len: contents.map_or(0, crate::disk::contents::Contents::len),
-            middle,
-        }
+        Before { next_inode: self.tree.next_inode, len: contents.map_or(0, contents::Contents::len), middle }
     }
 
     pub(in crate::disk) fn record_call(
@@ -287,11 +323,17 @@ impl Disk {
     ) {
         let Some(recorder) = &mut self.recorder else { return };
         let request = &operation.request;
-        recorder.recording.footprint.add(request);
+        let open_path = request.file().and_then(|file| recorder.paths.get(&file.handle));
+        recorder.recording.footprint.add(request, open_path.map(PathBuf::as_path));
         if recorder.recording.is_cut_short
             || outcome.as_ref().is_err_and(|error| error.kind() != ErrorKind::StorageFull)
         {
             return;
+        }
+        if outcome.is_err()
+            && let Some(Fill { failures: Some(left), .. }) = &mut recorder.fill
+        {
+            *left = left.saturating_sub(1);
         }
         let action = recorder.action_of(operation, before, before.next_inode < self.tree.next_inode, outcome);
         if action.is_none()
@@ -319,24 +361,27 @@ impl Disk {
         }
         if let Some(action) = action {
             let blocks = std::mem::take(&mut recorder.needed_blocks);
-            recorder.add_step(now, action, path, inode).blocks = blocks;
+            let step = recorder.add_step(now, action, path, inode);
+            step.blocks = blocks;
+            step.earlier_len = before.len;
         }
         let Recording { events, steps, .. } = &recorder.recording;
         if recorder.written_bytes > Recording::BYTES_MAX
             || events.len().max(steps.len()) > Recording::CALLS_MAX
         {
             recorder.recording.is_cut_short = true;
-            recorder.fill = Some(Fill { blocks: 0 });
+            recorder.fill = Some(Fill { blocks: 0, failures: None });
         }
     }
 }
 
 impl Recorder {
-    /// Takes blocks for a call. Returns their number if the space is limited.
-    pub(in crate::disk) fn allocate(&mut self, needed: u64) -> Option<u64> {
+    /// Takes blocks for a call, and returns their number.
+    pub(in crate::disk) fn allocate(&mut self, needed: u64) -> u64 {
         self.needed_blocks = needed;
-        let granted = self.fill.map(|fill| needed.min(fill.blocks.saturating_sub(self.used_blocks)));
-        self.used_blocks += granted.unwrap_or(needed);
+        let fill = self.fill.filter(|fill| fill.failures != Some(0));
+        let granted = fill.map_or(needed, |fill| needed.min(fill.blocks.saturating_sub(self.used_blocks)));
+        self.used_blocks += granted;
         granted
     }
 
@@ -349,6 +394,7 @@ impl Recorder {
             path,
             file,
             blocks: 0,
+            earlier_len: 0,
             output,
             is_amid_stores,
             event_count: events.len(),
@@ -433,6 +479,9 @@ impl Recorder {
                 if attributes.mode.is_some() || attributes.owner.is_some() =>
             {
                 Action::SetPermissions
+            }
+            Request::SetAttributes { attributes, .. } | Request::SetFileAttributes { attributes, .. } => {
+                attributes.modified.map(|_| Action::SetTime)?
             }
             _ => return None,
         })

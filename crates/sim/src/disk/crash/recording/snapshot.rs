@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use samestep_provider_traits::NewEntry;
+use samestep_provider_traits::{Access, Creation, NewEntry};
 
 use crate::disk::ImageEntry;
 use crate::disk::contents::Fate;
-use crate::disk::crash::states::{FileState, hash_of, key_of};
+use crate::disk::crash::states::{FileState, hash_of, key_of, time_key_of};
 use crate::disk::operation::Request;
 use crate::disk::tree::Tree;
 
-/// A disk on which everything is durable. Unlike an image, it keeps its times.
+/// The files of a disk. Unlike an image, it keeps their times.
 #[derive(Debug)]
 pub struct Snapshot(pub(super) Tree);
 
@@ -23,6 +23,16 @@ pub struct Footprint {
     listed: BTreeSet<PathBuf>,
     /// The program may have seen the entries below these under other paths.
     moved: BTreeSet<PathBuf>,
+    uses: BTreeMap<PathBuf, Use>,
+}
+
+/// The first use of a file that decides whether its earlier contents matter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Use {
+    /// A read or a replacement can still follow.
+    OpenedToWrite,
+    Read,
+    Replaced,
 }
 
 impl Snapshot {
@@ -32,20 +42,52 @@ impl Snapshot {
         self.0.below(top).into_iter().map(|(path, inode)| (path, state(inode))).collect()
     }
 
+    /// The paths of the entries below `top`.
+    pub fn paths(&self, top: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+        self.0.below(top).into_iter().map(|(path, _)| path)
+    }
+
+    /// Whether it has an entry at this path.
+    pub fn contains(&self, path: &Path) -> bool {
+        self.0.peek(path).is_some()
+    }
+
+    /// One entry.
+    pub fn file(&self, path: &Path) -> FileState {
+        FileState::of(&self.0, self.0.peek(path), Fate::Kept, true)
+    }
+
+    /// A hash of the mode, the owner and the modification time of an entry.
+    pub fn attributes(&self, path: &Path) -> u64 {
+        let inode = self.0.peek(path);
+        key_of(&self.0, path, inode) ^ time_key_of(&self.0, inode)
+    }
+
+    /// A copy in which these files are as in `other`. It need not be a state that a crash can leave.
+    #[must_use]
+    pub fn with_files_of<'a>(&self, other: &Self, paths: impl IntoIterator<Item = &'a Path>) -> Self {
+        let mut tree = self.0.clone();
+        for path in paths {
+            let _unless_directory = tree.copy_file_from(&other.0, path);
+        }
+        tree.commit();
+        Self(tree)
+    }
+
     /// All entries with their bytes. Each directory comes before its children.
     pub fn entries(&self) -> Vec<ImageEntry> {
         self.0.image_entries().collect()
     }
 
     /// A hash of the entries in each footprint.
-    pub fn digests(&self, footprints: &[Footprint]) -> Vec<u64> {
+    pub fn digests<'a>(&self, footprints: impl IntoIterator<Item = &'a Footprint>) -> Vec<u64> {
         let tree = &self.0;
         let mut files = BTreeMap::new();
         let mut of_entry = |path: &Path| {
             let inode = tree.peek(path);
             let file = files.entry(inode).or_insert_with(|| FileState::of(tree, inode, Fate::Kept, true));
             let links = inode.filter(|it| tree.has_file(*it)).and_then(|it| tree.metadata(it).links);
-            file.digest(key_of(tree, path, inode) ^ links.unwrap_or(0) << 48)
+            file.digest(key_of(tree, path, inode) ^ time_key_of(tree, inode) ^ links.unwrap_or(0) << 48)
         };
         let digest = |footprint: &Footprint| {
             let mut parts: Vec<u64> = footprint.paths.iter().map(|path| of_entry(path)).collect();
@@ -61,7 +103,7 @@ impl Snapshot {
             }
             parts.into_iter().fold(0, u64::wrapping_add)
         };
-        footprints.iter().map(digest).collect()
+        footprints.into_iter().map(digest).collect()
     }
 }
 
@@ -71,7 +113,36 @@ impl Footprint {
         self.paths.contains(path)
     }
 
-    pub(super) fn add(&mut self, request: &Request) {
+    /// Whether the program may have noticed this entry or its absence, also in a listing.
+    pub fn may_show(&self, path: &Path) -> bool {
+        self.contains(path)
+            || path.ancestors().skip(1).any(|it| self.listed.contains(it) || self.moved.contains(it))
+    }
+
+    /// Whether the program has read this file or its status, and has not merely replaced it or written to it.
+    pub fn reads(&self, path: &Path) -> bool {
+        self.contains(path) && self.uses.get(path).is_none_or(|it| *it == Use::Read)
+    }
+
+    /// `open_path` is that of the request's open file.
+    pub(super) fn add(&mut self, request: &Request, open_path: Option<&Path>) {
+        let used = match request {
+            Request::Read { .. } => open_path.zip(Some(Use::Read)),
+            Request::SetLen { length: 0, .. } => open_path.zip(Some(Use::Replaced)),
+            Request::Remove { path } | Request::Rename { to: path, .. } => Some((&**path, Use::Replaced)),
+            Request::Open { path, options } if options.creation() == Creation::Empty => {
+                Some((&**path, Use::Replaced))
+            }
+            Request::Open { path, options } if options.access() != Access::Read => {
+                Some((&**path, Use::OpenedToWrite))
+            }
+            _ => None,
+        };
+        if let Some((path, new)) = used
+            && self.uses.get(path).is_none_or(|it| *it == Use::OpenedToWrite)
+        {
+            self.uses.insert(path.to_owned(), new);
+        }
         match request {
             Request::List { path } | Request::RemoveDir { path } => _ = self.listed.insert(path.clone()),
             Request::Rename { from: a, to: b } | Request::Exchange { a, b } => {

@@ -5,8 +5,9 @@ use std::path::Path;
 
 use super::snapshot::Snapshot;
 use super::{Event, Recording, SECTOR_BYTES};
+use crate::disk::contents::Fate;
 use crate::disk::crash::plan::{Plan, Reach};
-use crate::disk::crash::states::{Scope, State, States};
+use crate::disk::crash::states::{FileState, Scope, State, States};
 use crate::disk::fault_budget::CorruptionMap;
 use crate::disk::operation::Operation;
 use crate::disk::{Disk, DiskDue, DiskModel, Disks, StorageConfiguration};
@@ -27,7 +28,7 @@ pub struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    /// Begins before the first step.
+    /// Begins before the first step. The states of [`Scope::Below`] also differ in modification times.
     pub fn new(recording: &'a Recording, scope: Scope) -> Self {
         let mut kernel = Kernel::new(Choices::drawn(0), Trace::new(&Keep::Hash, false), FaultLog::counting());
         let mut disks = Disks::new(StorageConfiguration::default().sector_bytes(SECTOR_BYTES));
@@ -36,7 +37,10 @@ impl<'a> Walk<'a> {
         let mut disk = disks.nodes.remove(0);
         disk.tree = recording.before.0.clone();
         disk.users.clone_from(&recording.users);
-        Self { recording, event_count: 0, kernel, disk, states: States::new(scope) }
+        let has_times = matches!(scope, Scope::Below(_));
+        let mut states = States::new(scope);
+        states.has_times = has_times;
+        Self { recording, event_count: 0, kernel, disk, states }
     }
 
     /// Goes forward to the end of the step with this index.
@@ -69,6 +73,11 @@ impl<'a> Walk<'a> {
         kernel.now = SimTime::ZERO.after(step.time);
         disk.catch_up(kernel, corruption);
         states.invalidate(None);
+    }
+
+    /// An entry as the program sees it now.
+    pub fn file(&self, path: &Path) -> FileState {
+        FileState::of(&self.disk.tree, self.disk.tree.peek(path), Fate::Kept, true)
     }
 
     /// The power cuts at this point. The first is [`Plan::KEEPS_ALL`].

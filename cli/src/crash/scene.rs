@@ -1,0 +1,188 @@
+//! The state after one crash, and the files that may be at fault in it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use samestep_sim::crash::{Action, FileState, Fill, Plan, Snapshot, Walk};
+use serde::{Deserialize, Serialize};
+
+use super::baseline::Baseline;
+use super::calls;
+use super::judge::Rejection;
+use super::mistake::{Evidence, Mistake};
+use super::node::{Aftermath, OUTPUTS};
+use super::points::Crash;
+
+#[derive(Clone)]
+pub(super) struct Scene<'a> {
+    pub(super) baseline: &'a Baseline,
+    pub(super) crash: Crash,
+    /// The index of the last step before the crash.
+    pub(super) step: usize,
+    pub(super) plan: Plan,
+    pub(super) aftermath: Aftermath,
+    /// The disk as the command saw it.
+    pub(super) intact: Arc<Snapshot>,
+}
+
+/// A file that may be at fault.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Suspect {
+    pub(super) path: PathBuf,
+    pub(super) mistake: Option<Mistake>,
+}
+
+impl<'a> Scene<'a> {
+    /// A kill after `step`, which the walk must have reached.
+    pub(super) fn of_kill(baseline: &'a Baseline, walk: &Walk<'_>, step: usize) -> Self {
+        let (run, intact) = (&baseline.end.run, Arc::new(walk.snapshot(Plan::KEEPS_ALL)));
+        let aftermath =
+            Aftermath { disk: Arc::clone(&intact), run: Arc::clone(run), moment: run.moment(step) };
+        Self { baseline, crash: Crash::Kill { step }, step, plan: Plan::KEEPS_ALL, aftermath, intact }
+    }
+
+    pub(super) fn of_full_disk(baseline: &'a Baseline, fill: Fill, aftermath: Aftermath) -> Self {
+        let (step, intact) = (aftermath.run.last_step(), Arc::clone(&aftermath.disk));
+        Self { baseline, crash: Crash::FullDisk(fill), step, plan: Plan::KEEPS_ALL, aftermath, intact }
+    }
+
+    /// Another crash after the same step.
+    pub(super) fn with_plan(&self, walk: &Walk<'_>, crash: Crash, plan: Plan) -> Self {
+        let disk =
+            if plan == Plan::KEEPS_ALL { Arc::clone(&self.intact) } else { Arc::new(walk.snapshot(plan)) };
+        Self { crash, plan, aftermath: self.aftermath.with_disk(disk), ..self.clone() }
+    }
+
+    pub(super) fn without_losses(&self) -> Self {
+        Self {
+            plan: Plan::KEEPS_ALL,
+            aftermath: self.aftermath.with_disk(Arc::clone(&self.intact)),
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn state_of(&self, path: &Path) -> FileState {
+        if self.is_untouched(path) { self.baseline.old[path] } else { self.aftermath.disk.file(path) }
+    }
+
+    /// A run on a full disk may have left a file alone that the run without faults changes.
+    fn is_untouched(&self, path: &Path) -> bool {
+        self.baseline.old.contains_key(path) && !self.aftermath.run.recording.before.contains(path)
+    }
+
+    /// The entries whose contents, mode or time differ from those that the command saw.
+    pub(super) fn losses(&self) -> BTreeSet<PathBuf> {
+        if self.plan == Plan::KEEPS_ALL {
+            return BTreeSet::new();
+        }
+        let disks = [&self.aftermath.disk, &self.intact];
+        let mut paths: BTreeSet<_> =
+            disks.iter().flat_map(|disk| disk.paths(self.baseline.subject().top())).collect();
+        paths.retain(|path| {
+            disks[0].attributes(path) != disks[1].attributes(path) || self.has_lost_contents(path)
+        });
+        paths
+    }
+
+    pub(super) fn has_lost_contents(&self, path: &Path) -> bool {
+        self.plan != Plan::KEEPS_ALL && self.aftermath.disk.file(path) != self.intact.file(path)
+    }
+
+    /// The files that break the default rule. One whose write has failed is first.
+    pub(super) fn wrong_files(&self) -> Vec<PathBuf> {
+        let Self { baseline, aftermath: Aftermath { disk, run, .. }, .. } = self;
+        let is_wrong = |path: &PathBuf| {
+            if baseline.old.contains_key(path) {
+                let index = baseline.compared.binary_search(path);
+                return index.is_ok_and(|index| !baseline.allowed[index].contains(&disk.file(path)));
+            }
+            // After an error, the command may touch files that it otherwise leaves alone.
+            ![FileState::Directory, disk.file(path)].contains(&run.recording.before.file(path))
+        };
+        let paths = run.recording.before.paths(baseline.subject().top());
+        let mut wrong: Vec<_> =
+            paths.filter(|path| is_wrong(path) && !self.is_other_whole_version(path)).collect();
+        let failed = self.failed_file();
+        wrong.sort_by_cached_key(|path| (Some(&**path) != failed, path.clone()));
+        wrong
+    }
+
+    /// If space comes back, a command can skip one update and save the next, or save a later date. The run without faults
+    /// has no such version, but the file is whole.
+    fn is_other_whole_version(&self, path: &Path) -> bool {
+        if !matches!(self.crash, Crash::FullDisk(Fill { failures: Some(_), .. })) {
+            return false;
+        }
+        let history = calls::history(&self.aftermath.run.recording.steps, path);
+        let mut own =
+            history.iter().rev().take_while(|step| !matches!(step.action, Action::Create | Action::Truncate));
+        self.state_of(path) != FileState::Missing
+            && !own.clone().any(|step| calls::has_failed(step))
+            && own.any(|step| calls::source(step).is_some() && path.starts_with(&step.path))
+    }
+
+    /// The entries that the check may have noticed, and that are lost or not as after the run without faults. The most
+    /// likely one is first.
+    pub(super) fn suspects(&self, rejection: &Rejection) -> Vec<PathBuf> {
+        let Self { baseline, aftermath: Aftermath { disk, run, .. }, .. } = self;
+        let (top, losses, failed) = (baseline.subject().top(), self.losses(), self.failed_file());
+        let mut all: BTreeSet<_> = disk.paths(top).chain(run.recording.before.paths(top)).collect();
+        all.extend(baseline.new.keys().chain(&losses).cloned());
+        let changes = run.recording.steps[..=self.step].iter().filter(|step| calls::is_change(step));
+        let last_changes: BTreeMap<_, _> = changes.map(|step| (step.path.as_os_str(), step.time)).collect();
+        let mut ranked = Vec::new();
+        // The check reads an untouched file from the machine, which leaves no footprint.
+        for path in
+            all.into_iter().filter(|path| rejection.footprint.may_show(path) || self.is_untouched(path))
+        {
+            let state = self.state_of(&path);
+            let expected = match baseline.new.get(&path) {
+                Some(new) => *new,
+                None if baseline.old.contains_key(&path) => FileState::Missing,
+                None => run.recording.before.file(&path),
+            };
+            if state == expected && !losses.contains(&path) {
+                continue;
+            }
+            let is_named = path
+                .file_name()
+                .is_some_and(|name| rejection.symptom.message.contains(&*name.to_string_lossy()));
+            let hints = [
+                losses.contains(&path),
+                ![state, expected].contains(&FileState::Directory),
+                rejection.footprint.reads(&path),
+                !baseline.is_version(&path, state),
+                failed == Some(&path),
+                is_named,
+            ];
+            ranked.push((Reverse((hints, last_changes.get(path.as_os_str()).copied())), path));
+        }
+        ranked.sort();
+        ranked.into_iter().map(|(_, path)| path).collect()
+    }
+
+    /// Finds the mistake of a file.
+    pub(super) fn examine(&self, path: &Path, rejection: Option<&Rejection>) -> Suspect {
+        let evidence = Evidence {
+            baseline: self.baseline,
+            run: &self.aftermath.run,
+            step: self.step,
+            path,
+            state: self.state_of(path),
+            is_lost: self.has_lost_contents(path),
+            loses_metadata: self.plan.loses_metadata() && rejection.is_some(),
+            output_confirms: rejection
+                .is_some_and(|it| OUTPUTS.iter().any(|path| it.footprint.contains(path.as_ref()))),
+        };
+        Suspect { path: path.to_owned(), mistake: evidence.mistake() }
+    }
+
+    /// The last name of the file that first met the full disk.
+    fn failed_file(&self) -> Option<&Path> {
+        let steps = &self.aftermath.run.recording.steps;
+        let failed = steps.iter().find(|step| calls::has_failed(step))?;
+        steps.iter().rfind(|step| step.file == failed.file).map(|step| &*step.path)
+    }
+}

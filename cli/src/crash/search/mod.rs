@@ -1,0 +1,291 @@
+//! Tries the faults at each point, round by round.
+
+mod blame;
+mod causes;
+mod full_disk;
+mod report;
+mod results;
+
+use std::collections::BTreeSet;
+use std::num::NonZeroUsize;
+use std::path::Path;
+use std::thread::available_parallelism;
+use std::time::{Duration, Instant};
+
+use samestep_sim::crash::{Plan, Walk, map_in_order};
+
+use super::baseline::Baseline;
+use super::judge::Verdict;
+use super::node::{Moment, NoVerdict, Node, is_past};
+use super::points::{self, Crash, Point};
+use super::scene::Scene;
+use super::subject::Subject;
+use crate::args::{CrashArgs, Fault};
+use crate::ending::Ending;
+use crate::report::{Report, Tally};
+use crate::terminal::note;
+use crate::{Result, signals};
+use full_disk::Trials;
+use report::Reporter;
+use results::Results;
+
+struct Search<'a, 'b> {
+    baseline: &'a Baseline,
+    jobs: usize,
+    fails_fast: bool,
+    /// No further state is begun after this.
+    end: Option<Instant>,
+    /// Is called after each new cause, and after each better example.
+    save: &'b mut dyn FnMut(&Results<'_>),
+    seen: BTreeSet<(Fault, u64, Option<Moment>)>,
+    /// The states that wait for the check, each with its verdict if that is known.
+    cases: Vec<(Scene<'a>, Option<Verdict>)>,
+    /// The steps at which a fault was not tried completely.
+    left: BTreeSet<(usize, Fault)>,
+    /// The number of the current round, and of all.
+    round: [usize; 2],
+    last_progress: Instant,
+    results: Results<'a>,
+}
+
+pub(super) fn run(args: &CrashArgs, ending: &Ending<'_>) -> Result<Report> {
+    let faults = args.faults()?;
+    let subject = Subject::new(args)?;
+    let failures = samestep_sim::crash::Failures::new(&args.output);
+    let baseline = Baseline::run(subject)?;
+    let mut reporter = Reporter::new(&baseline, failures, &args.output)?;
+    signals::defer();
+    note("the command works without faults, so the search begins");
+    let results =
+        Search::new(&baseline, args, &mut |results| ending.save(reporter.report(results))).run(&faults);
+    Ok(reporter.report(&results))
+}
+
+impl<'a, 'b> Search<'a, 'b> {
+    fn new(baseline: &'a Baseline, args: &CrashArgs, save: &'b mut dyn FnMut(&Results<'_>)) -> Self {
+        let end = args.time.and_then(|time| Instant::now().checked_add(time));
+        let deadline = end.and_then(|end| end.checked_add(OVERTIME_MIN.max(4 * baseline.real_time)));
+        Self {
+            baseline,
+            jobs: args.jobs.or(available_parallelism().ok()).map_or(1, NonZeroUsize::get),
+            fails_fast: args.fail_fast,
+            end,
+            save,
+            seen: BTreeSet::new(),
+            cases: Vec::new(),
+            left: BTreeSet::new(),
+            round: [0; 2],
+            last_progress: Instant::now(),
+            results: Results::new(baseline, Node { deadline, ..baseline.node.clone() }),
+        }
+    }
+
+    fn run(mut self, faults: &[Fault]) -> Results<'a> {
+        if let Some(doubt) = self.baseline.doubt() {
+            self.results.doubt = self.doubt_about_outside().or(Some(doubt.to_owned()));
+            return self.results;
+        }
+        let rounds = points::rounds(self.baseline, faults);
+        self.results.points_left = rounds.iter().map(Vec::len).sum();
+        self.results.tallies.extend(faults.iter().map(|fault| (*fault, Tally::default())));
+        for (number, round) in (1..).zip(&rounds) {
+            self.round = [number, rounds.len()];
+            // The faults with the fewest states come first.
+            self.try_crashes(round, Fault::Kill, false);
+            self.try_crashes(round, Fault::PowerCut, false);
+            self.try_crashes(round, Fault::PowerCut, true);
+            self.try_full_disks(round);
+            for point in round {
+                let complete = point.faults.iter().filter(|it| !self.left.contains(&(point.step, **it)));
+                for fault in complete {
+                    self.results.tallies.entry(*fault).or_default().points += 1;
+                }
+            }
+            let count = self.complete_count(round);
+            self.results.points_tried += count;
+            self.results.points_left -= count;
+        }
+        self.results.doubt =
+            self.results.doubt.take().or_else(|| self.doubt(rounds.first().map_or(&[], |it| it)));
+        self.results
+    }
+
+    fn doubt(&self, first_round: &[Point]) -> Option<String> {
+        let (count, all) = (self.complete_count(first_round), first_round.len());
+        if let doubt @ Some(_) = self.doubt_about_outside() {
+            doubt
+        } else if !self.results.causes.list.is_empty() {
+            None
+        } else if all == 0 {
+            Some("no call of the command needs space, so no fault was tried".to_owned())
+        } else if count < all {
+            Some(format!(
+                "the time ended when only {count} of the command's {all} patterns of calls had met all their faults: raise --time"
+            ))
+        } else {
+            (self.baseline.check.is_some() && !self.results.judge.coverage.has_change)
+                .then(|| BLIND_CHECK.to_owned())
+        }
+    }
+
+    fn doubt_about_outside(&self) -> Option<String> {
+        let (subject, file) = (self.baseline.subject(), self.results.judge.coverage.outside_file.as_ref()?);
+        let has_both = |it: &&Path| subject.top().starts_with(it) && it.parent().is_some();
+        let common =
+            file.ancestors().find(has_both).filter(|_| !self.baseline.changed_paths(true).is_empty());
+        Some(format!(
+            "the check reads {}, which the command writes outside of this directory, where it meets no crash. \
+             Run `samestep crash` in {}, or let the command keep that file here",
+            subject.show(file),
+            subject.show(common.or(file.parent())?)
+        ))
+    }
+
+    fn complete_count(&self, round: &[Point]) -> usize {
+        round
+            .iter()
+            .filter(|point| point.faults.iter().all(|it| !self.left.contains(&(point.step, *it))))
+            .count()
+    }
+
+    fn try_crashes(&mut self, round: &[Point], fault: Fault, is_far: bool) {
+        let mut walk = self.baseline.walk();
+        for &Point { step, .. } in round.iter().filter(|it| it.faults.contains(&fault)) {
+            let Some(reach) = self.baseline.end.run.recording.reach(step, is_far) else { continue };
+            if self.leaves(step, fault) {
+                continue;
+            }
+            walk.advance(step);
+            let crashes = if fault == Fault::Kill {
+                vec![(Crash::Kill { step }, Plan::KEEPS_ALL)]
+            } else {
+                (0..).map(|plan| Crash::PowerCut { step, is_far, plan }).zip(walk.plans(reach)).collect()
+            };
+            self.try_point(&mut walk, step, crashes);
+        }
+        self.run_cases();
+    }
+
+    fn try_point(&mut self, walk: &mut Walk<'_>, step: usize, crashes: Vec<(Crash, Plan)>) {
+        let baseline = self.baseline;
+        let moment = baseline.check.as_ref().map(|_| baseline.end.run.moment(step));
+        let intact = walk.state(Plan::KEEPS_ALL);
+        let mut kill = None;
+        for (crash, plan) in crashes {
+            if self.leaves(step, crash.fault()) {
+                return;
+            }
+            let state = walk.state(plan);
+            if !self.seen.insert((crash.fault(), state.digest, moment)) {
+                continue;
+            }
+            if baseline.check.is_none() {
+                self.take(step, crash.fault(), |results| {
+                    results.compare(crash, step, plan, [&state, &intact])
+                });
+                continue;
+            }
+            let scene =
+                kill.get_or_insert_with(|| Scene::of_kill(baseline, walk, step)).with_plan(walk, crash, plan);
+            let known = self.results.judge.recall(&scene.aftermath);
+            self.cases.push((scene, known));
+            let unknown_count = self.cases.iter().filter(|(_, known)| known.is_none()).count();
+            if unknown_count == 0
+                || unknown_count >= self.jobs
+                || self.cases.len() / CASES_PER_JOB_MAX >= self.jobs
+            {
+                self.run_cases();
+            }
+        }
+    }
+
+    fn run_cases(&mut self) {
+        let (cases, node) = (std::mem::take(&mut self.cases), &self.results.judge.node);
+        let unknown: Vec<_> = cases.iter().filter(|(_, known)| known.is_none()).collect();
+        let mut checks =
+            map_in_order(&unknown, self.jobs, |(scene, _)| node.run_check(&scene.aftermath)).into_iter();
+        for (scene, known) in cases {
+            let known = known.ok_or_else(|| checks.next().expect("each unknown case must have a run"));
+            self.take(scene.step, scene.crash.fault(), |results| {
+                let verdict = match known {
+                    Ok(verdict) => verdict,
+                    Err(check) => results.judge.learn(&scene.aftermath, &check?),
+                };
+                results.take_verdict(&scene, verdict)
+            });
+        }
+    }
+
+    fn try_full_disks(&mut self, round: &[Point]) {
+        let fills: Vec<_> =
+            round.iter().flat_map(|point| point.fills.iter().map(|fill| (point.step, *fill))).collect();
+        for batch in fills.chunks(full_disk::batch_size(fills.len(), self.jobs)) {
+            let trials = Trials {
+                baseline: self.baseline,
+                judge: &self.results.judge,
+                jobs: self.jobs,
+                end: self.end,
+            };
+            let mut outcomes = if self.is_stopped() { Vec::new() } else { trials.run(batch) }.into_iter();
+            for &(step, fill) in batch {
+                match outcomes.next().flatten() {
+                    Some(outcome) => {
+                        self.take(step, Fault::FullDisk, |results| results.take_full_disk(fill, outcome?));
+                    }
+                    None => _ = self.left.insert((step, Fault::FullDisk)),
+                }
+            }
+        }
+    }
+
+    /// Adds one state to the results, and saves them if it is a find.
+    fn take(
+        &mut self,
+        step: usize,
+        fault: Fault,
+        add: impl FnOnce(&mut Results<'a>) -> std::result::Result<(), NoVerdict>,
+    ) {
+        if self.is_stopped() {
+            self.left.insert((step, fault));
+        } else if let Err(reason) = add(&mut self.results) {
+            self.left.insert((step, fault));
+            if !signals::is_received() {
+                self.results.doubt.get_or_insert_with(|| reason.to_string());
+            }
+        }
+        if std::mem::take(&mut self.results.causes.has_news) {
+            (self.save)(&self.results);
+        }
+        if self.last_progress.elapsed() >= PROGRESS_INTERVAL {
+            self.last_progress = Instant::now();
+            let [round, round_count] = self.round;
+            note(&format!(
+                "  round {round} of {round_count}: a {} at call {step} of {}; {} states; causes so far: {}",
+                fault.words(),
+                self.baseline.end.run.last_step(),
+                self.results.state_count(),
+                self.results.causes.list.len()
+            ));
+        }
+    }
+
+    /// If the search is over, notes that this fault is left, and returns `true`.
+    fn leaves(&mut self, step: usize, fault: Fault) -> bool {
+        let is_over = self.is_stopped() || is_past(self.end);
+        self.left.extend(is_over.then_some((step, fault)));
+        is_over
+    }
+
+    /// Whether even the runs that have begun no longer count. Ctrl-C may have hit their processes.
+    fn is_stopped(&self) -> bool {
+        self.fails_fast && !self.results.causes.list.is_empty() || signals::is_received()
+    }
+}
+
+const BLIND_CHECK: &str =
+    "the check looks at nothing that the command changes in this directory, so nothing was compared";
+/// Each has a copy of the disk's metadata.
+const CASES_PER_JOB_MAX: usize = 8;
+/// The time after the end of a search for the runs that have begun.
+const OVERTIME_MIN: Duration = Duration::from_secs(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);

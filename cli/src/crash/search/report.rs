@@ -1,0 +1,195 @@
+//! Turns the results into a report, in which a state counts as a run, and writes the directories of the failures.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use samestep_guest::service::REFUSED_CALL;
+use samestep_sim::command::NoteKind::{Detail, NotChecked, Warning};
+use samestep_sim::command::{Note, write_failure};
+use samestep_sim::crash::Failures;
+use serde_json::{Value, json};
+
+use super::causes::Cause;
+use super::results::Results;
+use crate::Result;
+use crate::args::Fault;
+use crate::crash::baseline::Baseline;
+use crate::crash::finding::list;
+use crate::crash::mistake::Mistake;
+use crate::crash::node::LINES_MAX;
+use crate::crash::points::Crash;
+use crate::crash::replay::RECORD;
+use crate::crash::saved::fingerprint;
+use crate::files::create_for_failures;
+use crate::report::{self, CrashCause, CrashSummary, Report, Verdict};
+use crate::terminal::printable;
+
+pub(super) struct Reporter<'a> {
+    failures: Failures,
+    /// The path of `failures`.
+    output: &'a Path,
+    /// The part of `project.json` that all failures share.
+    record: Value,
+    /// For each cause, the example that was written last, and its directory.
+    saved: Vec<(Crash, io::Result<PathBuf>)>,
+}
+
+impl<'a> Reporter<'a> {
+    pub(super) fn new(baseline: &Baseline, failures: Failures, output: &'a Path) -> Result<Self> {
+        let mut record = baseline.subject().record(output)?;
+        record["crash"]["calls"] = fingerprint(baseline).into();
+        Ok(Self { failures, output, record, saved: Vec::new() })
+    }
+
+    /// Writes the directory of each cause that is new or has another example, and returns the report so far.
+    pub(super) fn report(&mut self, results: &Results<'_>) -> Report {
+        let (baseline, has_failed) = (results.baseline, !results.causes.list.is_empty());
+        let subject = baseline.subject();
+        let mut report = Report {
+            project: subject.directory.file_name().unwrap_or_default().to_string_lossy().into_owned(),
+            verdict: Verdict::provisional(has_failed),
+            reason: results.doubt.clone(),
+            runs: results.state_count(),
+            failed_runs: results.tallies.values().map(|it| it.bad_states).sum(),
+            ..Report::new()
+        };
+        let output = self.output.display();
+        for (index, cause) in results.causes.list.iter().enumerate() {
+            self.save(index, cause);
+            let directory = self.saved[index].1.as_ref().map(|it| it.display().to_string());
+            let cause = report::Cause { directory: directory.ok(), ..describe(cause) };
+            report.causes.push(report::Cause { command: report.command_of(&cause), ..cause });
+        }
+        if let Some(error) = self.saved.iter().find_map(|(_, directory)| directory.as_ref().err()) {
+            report
+                .notes
+                .push(Warning.note(format!("cannot write to {output}: {error}. Choose another --output")));
+        }
+        if has_failed && subject.input.as_ref().is_some_and(|it| !it.is_empty()) {
+            report.notes.push(Warning.note(format!(
+                "each {RECORD} in {output} has the command's standard input as plain text. \
+                 Do not upload it if that input is a secret"
+            )));
+        }
+        if results.judge.coverage.has_stdout && baseline.prints_only_at_the_end() {
+            report.notes.push(NotChecked.note(BUFFERED.to_owned()));
+        }
+        let warnings = [&*baseline.end.run].into_iter().chain(&baseline.check).flat_map(|run| &run.warnings);
+        let refusals = warnings.filter(|(key, _)| key.starts_with(REFUSED_CALL));
+        report.notes.extend(refusals.map(|(_, text)| Detail.note(text.clone())));
+        let survives_power_cuts = !has_failed && results.tallies.contains_key(&Fault::PowerCut);
+        report.crash = Some(CrashSummary {
+            points: results.points_tried,
+            points_left: results.points_left,
+            crashes: results.tallies.clone(),
+            rule: describe_rule(baseline, survives_power_cuts, &mut report.notes),
+        });
+        report
+    }
+
+    fn save(&mut self, index: usize, cause: &Cause) {
+        let crash = cause.story.crash;
+        match self.saved.get(index) {
+            None => {
+                let files = files_of(cause, &self.record);
+                self.saved.push((
+                    crash,
+                    create_for_failures(self.output).and_then(|()| self.failures.write(&files)),
+                ));
+            }
+            Some((example, Ok(directory))) if *example != crash => {
+                let written = write_failure(directory, &files_of(cause, &self.record));
+                self.saved[index] = (crash, written.map(|()| directory.clone()));
+            }
+            Some(_) => {}
+        }
+    }
+}
+
+/// Returns the rule that each state must meet, and adds notes on the changes that it does not cover.
+fn describe_rule(baseline: &Baseline, survives_power_cuts: bool, notes: &mut Vec<Note>) -> String {
+    let subject = baseline.subject();
+    let names = |paths: BTreeSet<&Path>| {
+        let mut names: Vec<String> = paths.iter().take(LINES_MAX).map(|path| subject.show(path)).collect();
+        names.extend((paths.len() > LINES_MAX).then(|| format!("and {} more", paths.len() - LINES_MAX)));
+        (!names.is_empty()).then(|| names.join(", "))
+    };
+    notes.extend(
+        names(baseline.changed_paths(false))
+            .map(|it| NotChecked.note(format!("the files that are outside of this directory: {it}"))),
+    );
+    let mut rule = "the check succeeds".to_owned();
+    if subject.check.is_none() {
+        let compared = names(baseline.compared.iter().map(PathBuf::as_path).collect()).unwrap_or_default();
+        let between = if baseline.allowed.iter().any(|it| it.len() > 2) {
+            ", or a whole version from in between"
+        } else {
+            ""
+        };
+        rule = format!("these files have their old or their new contents{between}: {compared}");
+        notes.extend(
+            names(baseline.uncompared_files())
+                .map(|it| NotChecked.note(format!("the files that are new or removed: {it}"))),
+        );
+        if survives_power_cuts {
+            notes.extend(names(baseline.undurable_files()).map(|it| {
+                Warning.note(format!(
+                    "a power cut after the exit can restore the old contents of {it}. \
+                     To prevent that, fsync the file, and after a rename its directory"
+                ))
+            }));
+        }
+    }
+    rule
+}
+
+fn describe(cause: &Cause) -> report::Cause {
+    let Cause { story, state_counts, .. } = cause;
+    let files: Vec<String> =
+        cause.files.iter().filter(|it| Some(*it) != story.file.as_ref()).cloned().collect();
+    let mut messages = cause.messages.clone();
+    messages.retain(|key, _| story.symptom.as_ref().is_none_or(|own| own.key != *key));
+    let messages: Vec<String> = messages.into_values().collect();
+    let faults: Vec<String> =
+        state_counts.keys().filter(|it| **it != story.crash.fault()).map(|it| it.words()).collect();
+    let mut parts = vec![format!("{}\n{}", story.headline, story.brief)];
+    parts.extend(
+        (!faults.is_empty()).then(|| format!("  other faults with this cause: {}\n", faults.join(", "))),
+    );
+    parts.push(list("other files with this cause", files.clone(), LINES_MAX));
+    parts.push(list("in other states with this cause, the check", messages.clone(), LINES_MAX));
+    report::Cause {
+        message: story.headline.clone(),
+        runs: state_counts.values().sum(),
+        faults: 1,
+        story: parts.concat(),
+        replay: story.crash.to_string(),
+        crash: Some(CrashCause {
+            fault: story.crash.fault(),
+            states: state_counts.clone(),
+            files: story.file.iter().cloned().chain(files).collect(),
+            check_messages: story.symptom.iter().map(|it| it.message.clone()).chain(messages).collect(),
+            calls: story.calls.clone(),
+            remedy: story.mistake.map(Mistake::remedy),
+        }),
+        ..report::Cause::default()
+    }
+}
+
+/// The files of a failure's directory, by name and contents.
+fn files_of(Cause { story, .. }: &Cause, record: &Value) -> Vec<(String, String)> {
+    let mut record = record.clone();
+    record["crash"]["replay"] = story.crash.to_string().into();
+    record["crash"]["file"] = story.file.clone().into();
+    let failure = json!({ "kind": story.crash.fault().name(), "message": story.headline });
+    let saved = json!({ "version": 1, "replay": story.crash.to_string(), "failure": failure });
+    vec![
+        ("report.txt".to_owned(), printable(&format!("{}\n{}", story.headline, story.full))),
+        ("report.json".to_owned(), format!("{saved:#}\n")),
+        (RECORD.to_owned(), format!("{record:#}\n")),
+    ]
+}
+
+const BUFFERED: &str = "earlier confirmations, because the command printed nothing before its last change. \
+                        If it confirms single changes, let it flush its output after each";

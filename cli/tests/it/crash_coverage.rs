@@ -1,0 +1,112 @@
+//! A pass of `samestep crash` must have covered the things on which the check depends.
+
+use std::fs::File;
+use std::time::SystemTime;
+
+use samestep_test_support::require;
+use serde_json::{Value, json};
+
+use crate::crash::{directory, report};
+
+#[test]
+fn a_rare_step_comes_before_the_repetitions() {
+    let project = require!(directory());
+    project.script("save", "for it in $(seq 900); do echo $it >>log; [ $it != 617 ] || echo new >data; done");
+    project.expect(
+        "crash --fail-fast --report report.json --check 'grep -q . data' ./save",
+        1,
+        "data is empty",
+    );
+    assert!(report(&project)["runs"].as_u64().unwrap() < 15);
+}
+
+#[test]
+fn a_modification_time_is_part_of_the_state() {
+    let project = require!(directory());
+    File::create(project.path("stamp")).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    project.write("source", "new\n");
+    let is_current = "[ source -nt stamp ] || cmp source data";
+    let is_stamped = r#"[ "$SAMESTEP_EXIT_CODE" != 0 ] || [ stamp -nt source ]"#;
+    for (ending, check, code) in [
+        ("touch stamp; mv next data", is_current, 1),
+        (": >stamp; mv next data", is_current, 1),
+        // The journal keeps this order.
+        ("mv next data; touch stamp", is_current, 0),
+        ("mv next data; : >stamp", is_current, 0),
+        ("touch stamp", is_stamped, 1),
+        ("touch stamp; sync stamp", is_stamped, 0),
+    ] {
+        project.script("save", &format!("cp source next; sync next; {ending}"));
+        project.expect(&format!("crash --check '{check}' ./save '{ending}'"), code, "");
+    }
+}
+
+#[test]
+fn each_page_of_a_long_write_can_be_lost_alone() {
+    let project = require!(directory());
+    project.write("data", &"o".repeat(24 * 4096));
+    project.write("new", &"n".repeat(24 * 4096));
+    project.script("save", "dd if=new of=data bs=1M conv=notrunc; echo written >/tmp/log; sync data");
+    for page in [16, 22] {
+        project
+            .write("torn", &("n".repeat(page * 4096) + &"o".repeat(4096) + &"n".repeat((23 - page) * 4096)));
+        let arguments = "crash --check '! cmp data torn' ./save";
+        project.expect(arguments, 1, &format!("lost: data, from offset {}", page * 4096));
+    }
+}
+
+#[test]
+fn a_check_that_reads_a_written_file_outside_is_inconclusive() {
+    let project = require!(directory());
+    project.script("save", "echo new >>data; echo new >/tmp/outside");
+    for (check, code, text) in [
+        ("cat /tmp/outside", 3, "the check reads /tmp/outside"),
+        ("test -s /tmp/outside", 3, "the check reads /tmp/outside"),
+        ("echo own >/tmp/outside; cat /tmp/outside", 0, "on ext4"),
+        ("echo line >>/tmp/outside", 0, "on ext4"),
+    ] {
+        project.expect(&format!("crash --check '{check}; grep -q old data' ./save"), code, text);
+    }
+}
+
+#[test]
+fn output_that_may_have_been_buffered_is_named() {
+    let project = require!(directory());
+    for (command, is_named) in [("echo new >>data; echo saved", true), ("echo begun; echo new >>data", false)]
+    {
+        project.script("save", &format!(r#"[ "$PYTHONUNBUFFERED" = 1 ]; {command}"#));
+        let mut search = project.command("crash --check 'cat data $SAMESTEP_STDOUT' ./save");
+        let output = search.env_remove("PYTHONUNBUFFERED").output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(
+            (output.status.code(), text.contains("earlier confirmations")),
+            (Some(0), is_named),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn space_comes_back_after_the_first_error() {
+    let project = require!(directory());
+    project.write("log", "");
+    project.script("save", "put() { printf %6000s $1 >>log; }; put a || put a; sync log");
+    let arguments = r#"crash --check '[ "$SAMESTEP_EXIT_CODE" != 0 ] || [ $(wc -c <log) = 6000 ]' ./save"#;
+    project.expect(arguments, 1, "space comes back");
+    project.expect("replay sim-failures/1", 1, "space comes back");
+    // If only the second update succeeds, the file is whole too.
+    project.script("save", "for it in o d; do tr $it x <data >next && sync next && mv next data || :; done");
+    project.expect("crash ./save", 0, "PASSED");
+}
+
+/// A test cannot mount a file system, so it adds the mount point to a saved failure.
+#[test]
+fn a_move_across_a_mount_point_is_a_copy() {
+    let project = require!(directory());
+    project.write("other/next", "new\n");
+    project.expect("crash sh -c 'mv other/next data; rm data; echo newer >data'", 1, "data is missing");
+    let mut record: Value = serde_json::from_str(&project.read("sim-failures/1/project.json")).unwrap();
+    record["crash"]["mounts"] = json!([project.path("other").canonicalize().unwrap()]);
+    project.write("sim-failures/1/project.json", &record.to_string());
+    project.expect("replay sim-failures/1 --strace", 1, "cross-device");
+}
