@@ -6,12 +6,14 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use rustix::process::{Resource, Rlimit, setrlimit};
+
 use super::Outcome;
 use super::progress::Progress;
 use crate::ipc::cleanup::Cleanup;
 use crate::ipc::{ClientError, SerfMachine, SerfProcess};
 use crate::machine::{Budget, FailureKind, LeakReport, Machine, NockMachine, NockMachineError, Reclaim};
-use crate::vere::{EpochSurvey, Survey};
+use crate::vere::{EpochSurvey, SnapshotFiles, Survey};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct InterpreterArgs {
@@ -60,6 +62,10 @@ pub(super) enum StartError {
     Snapshot(PathBuf, #[source] io::Error),
     #[error("{0:?} did not start as a serf of Vere 3.x")]
     Serf(PathBuf, #[source] ClientError),
+    #[error(
+        "the serf cannot load the snapshot in {0:?}, which is corrupt, or needs a larger --loom or a newer Vere"
+    )]
+    Unloadable(PathBuf, #[source] ClientError),
 }
 
 impl StartError {
@@ -70,11 +76,16 @@ impl StartError {
                 Outcome::Usage
             }
             Self::Serf(..) => Outcome::Replay,
+            Self::Unloadable(..) => Outcome::Findings,
         }
     }
 }
 
 impl InterpreterArgs {
+    pub(super) fn serf(&self) -> Option<&Path> {
+        self.serf.as_deref()
+    }
+
     /// Starts the interpreter. A serf loads the snapshot of `epoch`. Only the built-in interpreter counts `fuel`.
     pub(super) fn start(
         &self,
@@ -82,22 +93,42 @@ impl InterpreterArgs {
         fuel: Option<u64>,
         progress: &Progress,
     ) -> Result<Interpreter, StartError> {
-        let watch = progress.watch(self.timeout.map(Duration::from_secs));
         let Some(program) = &self.serf else {
             let bytes = 1_usize.checked_shl(self.loom).ok_or(StartError::Loom(self.loom))?;
             let budget = Budget::default().memory_bytes_max(bytes).fuel(fuel.unwrap_or(u64::MAX));
+            let watch = progress.watch(self.timeout.map(Duration::from_secs));
             progress.begin_phase(Some(NO_JETS));
             return Ok(Interpreter::Nock(NockMachine::new(budget).with_watch(watch)));
         };
+        self.start_serf(program, epoch.map(|epoch| (epoch.path.as_path(), &epoch.snapshot)), progress)
+    }
+
+    /// Starts a serf on a copy of `snapshot`, which is a directory with its files.
+    pub(super) fn start_serf(
+        &self,
+        program: &Path,
+        snapshot: Option<(&Path, &SnapshotFiles)>,
+        progress: &Progress,
+    ) -> Result<Interpreter, StartError> {
+        // The serf inherits this limit. Its core dump would put the ship's private keys into the working directory.
+        let _lowered = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
         let (directory, cleanup) = create_directory().map_err(StartError::Directory)?;
-        if let Some(epoch) = epoch {
-            copy_snapshot(epoch, &directory)
-                .map_err(|error| StartError::Snapshot(epoch.path.clone(), error))?;
+        if let Some((from, files)) = snapshot {
+            copy_snapshot(from, files, &directory)
+                .map_err(|error| StartError::Snapshot(from.to_owned(), error))?;
         }
         progress.begin_phase(Some(SILENT_SERF));
         let process = SerfProcess::new(program, directory).loom_bits(self.loom);
-        let machine = SerfMachine::start_watched(process, watch)
-            .map_err(|error| StartError::Serf(program.clone(), error))?;
+        let watch = progress.watch(self.timeout.map(Duration::from_secs));
+        let machine = match (SerfMachine::start_watched(process, watch), snapshot) {
+            (Ok(machine), _) => machine,
+            (Err(error @ ClientError::Exited { .. }), Some((from, _))) => {
+                // The snapshot is the cause only if the program starts without it.
+                self.start_serf(program, None, progress)?;
+                return Err(StartError::Unloadable(from.to_owned(), error));
+            }
+            (Err(error), _) => return Err(StartError::Serf(program.to_owned(), error)),
+        };
         progress.begin_phase(None);
         let print = progress.printer();
         // Cords are messages of the runtime. The kernel's output has tanks, and was shown when its event first ran.
@@ -115,10 +146,7 @@ pub(super) fn start_epoch(survey: &Survey) -> Option<&EpochSurvey> {
     if survey.first() == Some(1) {
         return None;
     }
-    survey
-        .epochs
-        .iter()
-        .find(|epoch| IMAGES.iter().all(|image| epoch.snapshot.files.iter().any(|(name, _)| name == image)))
+    survey.epochs.iter().find(|epoch| epoch.snapshot.has_north_and_south())
 }
 
 /// Only this user can read the directory, because the state of a ship has its private keys.
@@ -132,11 +160,11 @@ fn create_directory() -> io::Result<(PathBuf, Cleanup)> {
     Ok((directory.keep(), cleanup))
 }
 
-fn copy_snapshot(epoch: &EpochSurvey, directory: &Path) -> io::Result<()> {
-    for (name, _) in &epoch.snapshot.files {
+fn copy_snapshot(from: &Path, snapshot: &SnapshotFiles, directory: &Path) -> io::Result<()> {
+    for (name, _) in &snapshot.files {
         // The serf writes to its copy, so the copy must not get the mode of a read-only backup.
         let mut copy = File::create_new(directory.join(SNAPSHOT_DIR).join(name))?;
-        io::copy(&mut File::open(epoch.path.join(name))?, &mut copy)?;
+        io::copy(&mut File::open(from.join(name))?, &mut copy)?;
     }
     Ok(())
 }
@@ -217,7 +245,6 @@ impl Machine for Interpreter {
     }
 }
 
-const IMAGES: [&str; 2] = ["north.bin", "south.bin"];
 const SNAPSHOT_DIR: &str = ".urb/chk";
 const NO_JETS: &str = "the built-in interpreter has no jets, so it is too slow for the kernel of a real ship: \
                        pass --serf with the executable of Vere 3.x";

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::play::chain;
 use super::preflight::{check_space, check_writable};
+use super::snapshots::HOW_TO_CHECK;
 use super::{Failed, Outcome, Output, PierArgs, human_bytes, print_json, print_message};
 use crate::vere::maintain::{
     ChopOptions, Plan, RollOptions, SnapshotClaim, Step, plan_chop, plan_migrate, plan_next_epoch, plan_roll,
@@ -40,6 +41,8 @@ pub(super) struct ChopArgs {
     #[command(flatten)]
     change: ChangeArgs,
     /// The number of epochs to keep, counted from the newest.
+    ///
+    /// Later replays depend on the snapshot of the oldest kept epoch. Check it first with `verify --replay --serf PROGRAM`.
     #[arg(long, default_value_t = 2)]
     keep: usize,
 }
@@ -54,6 +57,9 @@ pub(super) fn run_roll(args: &RollArgs) -> Result<Outcome, Failed> {
 pub(super) fn run_chop(args: &ChopArgs) -> Result<Outcome, Failed> {
     let pier = args.change.open()?;
     let plan = plan_chop(&pier, ChopOptions { keep: args.keep })?;
+    if plan.steps().iter().any(|step| matches!(step, Step::Rename { .. })) {
+        print_message(format_args!("the contents of the kept snapshots were not checked: {HOW_TO_CHECK}"));
+    }
     print_removed_links(&plan);
     print_old_chop(&pier);
     args.change.run(&pier, &plan)?;

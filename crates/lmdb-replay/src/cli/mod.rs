@@ -28,6 +28,7 @@ mod play;
 mod preflight;
 mod progress;
 mod rock;
+mod snapshots;
 mod stats;
 mod verify;
 mod walk;

@@ -9,7 +9,8 @@ use super::interpreter::{Interpreter, InterpreterArgs, InterpreterError, start_e
 use super::play::{chain, of_play};
 use super::progress::Progress;
 use super::{
-    Failed, Outcome, Output, PierArgs, counted, of_pier, print_json, print_message, progress_bar, text_of,
+    Failed, Outcome, Output, PierArgs, counted, of_pier, print_json, print_message, progress_bar, snapshots,
+    text_of,
 };
 use crate::machine::{FailureKind, Machine};
 use crate::play::{End, MugCheck, PlayError, PlayOptions, ReplayFailure, Start, play};
@@ -28,7 +29,8 @@ pub(super) struct Args {
     quick: bool,
     /// Also replay the log, and check the mug of every event. Takes as long as `play --full`.
     ///
-    /// The exit code is 1 if there is no state to start from, and 4 if the replay was stopped.
+    /// With --serf, also load each snapshot, and compare its mug with the log.
+    /// The exit code is 1 if there is no state from which an event can be replayed, and 4 if the replay was stopped.
     #[arg(long, conflicts_with = "quick")]
     replay: bool,
     #[command(flatten)]
@@ -51,7 +53,7 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
     })?;
     bar.finish_and_clear();
     let Unchecked { what: unchecked, outcome: replay_outcome } = if args.replay {
-        replay(args, &pier, &mut verified)?
+        check_states(args, &pier, &mut verified)?
     } else {
         Unchecked::accepted(Some(NO_REPLAY.to_owned()))
     };
@@ -64,6 +66,7 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
             _ => None,
         })
         .chain(unchecked)
+        .chain(snapshots::not_loaded(&pier, &verified.survey).filter(|_| args.interpreter.serf().is_none()))
         .collect();
     pier.check_still_alone()?;
     let is_unreadable = |finding: &Finding| matches!(finding.problem, Problem::Unreadable { .. });
@@ -105,33 +108,52 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
     Ok(outcome)
 }
 
-/// The part of the log whose mugs were not checked.
+/// The events and snapshots whose mugs were not checked.
 struct Unchecked {
-    what: Option<String>,
+    what: Vec<String>,
     /// The exit code if there is no finding.
     outcome: Outcome,
 }
 
 impl Unchecked {
     fn accepted(what: Option<String>) -> Self {
-        Self { what, outcome: Outcome::Sound }
+        Self { what: what.into_iter().collect(), outcome: Outcome::Sound }
     }
 
     /// Reports a replay that did not start or did not finish.
     fn failed(why: &str, outcome: Outcome) -> Self {
         print_message(why);
-        Self { what: Some(format!("mugs of events: {why}")), outcome }
+        Self { what: vec![format!("mugs of events: {why}")], outcome }
     }
 }
 
+/// Replays the log. If there is a serf, also checks the snapshots.
+fn check_states(args: &Args, pier: &Pier, verified: &mut Verified) -> io::Result<Unchecked> {
+    let mut progress = Progress::start(verified.survey.last().unwrap_or(0))?;
+    progress.prints_divergences = false;
+    let mut skipped = Vec::new();
+    if let Some(program) = args.interpreter.serf() {
+        match snapshots::check(&args.interpreter, program, pier, verified, &progress) {
+            Ok(texts) => skipped = texts,
+            Err(error) => return Ok(Unchecked::failed(&chain(&error), error.outcome())),
+        }
+    }
+    let mut unchecked = replay(args, pier, verified, &mut progress)?;
+    unchecked.what.extend(skipped);
+    Ok(unchecked)
+}
+
 /// Replays the log from the earliest state, and adds a finding if the mugs differ from the recorded ones.
-fn replay(args: &Args, pier: &Pier, verified: &mut Verified) -> io::Result<Unchecked> {
+fn replay(
+    args: &Args,
+    pier: &Pier,
+    verified: &mut Verified,
+    progress: &mut Progress,
+) -> io::Result<Unchecked> {
     let survey = &verified.survey;
     let first =
         survey.first().or(survey.epochs.first().map(|epoch| epoch.number.saturating_add(1))).unwrap_or(1);
-    let mut progress = Progress::start(survey.last().unwrap_or(0))?;
-    progress.prints_divergences = false;
-    let machine = match args.interpreter.start(start_epoch(survey), None, &progress) {
+    let machine = match args.interpreter.start(start_epoch(survey), None, progress) {
         Ok(machine) => machine,
         Err(error) => return Ok(Unchecked::failed(&chain(&error), error.outcome())),
     };
@@ -142,7 +164,7 @@ fn replay(args: &Args, pier: &Pier, verified: &mut Verified) -> io::Result<Unche
         machine.loaded_event(),
     )?;
     let options = PlayOptions::default().start(start).mugs(MugCheck::Soft);
-    let played = play(pier, machine, None, &options, &mut progress).map(|(_, report)| report.replay);
+    let played = play(pier, machine, None, &options, progress).map(|(_, report)| report.replay);
     progress.finish()?;
     let mut problem = progress.first_divergence.map(|first| first.to_string());
     let unchecked = match played {
@@ -158,10 +180,25 @@ fn replay(args: &Args, pier: &Pier, verified: &mut Verified) -> io::Result<Unche
                 count => format!("{first}; in total, {count} recorded mugs differ"),
             });
             problem = summary.or(problem);
-            Unchecked::accepted((found.start >= first).then(|| {
-                format!("mugs of events up to {}: there is no earlier state to replay from", found.start)
-            }))
+            let has_earlier = start_epoch(survey).is_some_and(|epoch| epoch.number < found.start);
+            let why = if has_earlier && args.interpreter.serf().is_none() {
+                "the earlier state is a snapshot of Vere, so pass --serf with the executable of Vere 3.x"
+            } else {
+                "there is no earlier state to replay from"
+            };
+            if found.start < first {
+                Unchecked::accepted(None)
+            } else if found.applied == 0 {
+                let why = format!("no event was replayed from the state after event {}: {why}", found.start);
+                Unchecked::failed(&why, Outcome::Usage)
+            } else {
+                Unchecked::accepted(Some(format!("mugs of events up to {}: {why}", found.start)))
+            }
         }
+        Err(PlayError::NoStart { first, .. }) if args.interpreter.serf().is_some() => Unchecked::failed(
+            &format!("the serf has no state that leads to event {first}: restore a snapshot or a rock"),
+            Outcome::Usage,
+        ),
         Err(PlayError::Empty) => Unchecked::accepted(None),
         Err(error) if is_inconclusive(&error) => Unchecked::failed(&chain(&error), of_play(&error)),
         // Corruption of the log is already among the findings.

@@ -24,3 +24,5 @@ pub use self::replay::Replay;
 pub use self::report::{Divergence, End, Report};
 #[cfg(feature = "vere")]
 pub use self::start::Start;
+#[cfg(feature = "cli")]
+pub(crate) use self::start::recorded_mug;

@@ -186,7 +186,7 @@ fn check_mug<E: Error + 'static>(
 }
 
 /// The mug that the log recorded after event `number`, if there is one.
-fn recorded_mug(pier: &Pier, number: u64) -> Option<u32> {
+pub(crate) fn recorded_mug(pier: &Pier, number: u64) -> Option<u32> {
     let mut reader = pier.log().ok()?.reader(number.into()).ok()?;
     let event = reader.next_event().ok()??;
     let stored = StoredEvent::decode(event.value).ok()?;

@@ -337,6 +337,12 @@ pub enum Problem {
         /// The format version in the meta pages.
         found: u32,
     },
+    /// A snapshot has all its files, but they cannot be loaded, or their state is not the one that the log recorded.
+    #[error("the snapshot is unusable: {why}")]
+    SnapshotUnusable {
+        /// The text of the defect.
+        why: String,
+    },
 }
 
 fn unknown_epoc(text: &str) -> String {
@@ -402,6 +408,7 @@ impl Problem {
             | Self::NoStart { .. }
             | Self::SnapshotPatch
             | Self::SnapshotElsewhere { .. }
+            | Self::SnapshotUnusable { .. }
             | Self::SnapshotAhead { .. }
             | Self::SnapshotBehind { .. } => 9,
             Self::StaleLock { .. } => 10,
@@ -432,6 +439,7 @@ impl Problem {
             | Self::PageSpared(_)
             | Self::StartMissing
             | Self::SnapshotMissing
+            | Self::SnapshotUnusable { .. }
             | Self::SnapshotElsewhere { .. }
             | Self::SnapshotBehind { .. }
             | Self::ZeroPages { .. }
@@ -467,6 +475,7 @@ impl Problem {
             Self::SnapshotAhead { event, last } => {
                 format!("{} of the log", range(last.saturating_add(1), *event))
             }
+            Self::SnapshotUnusable { .. } => "the state in the snapshot; no event is lost".into(),
             Self::NoEpoch => "all events".into(),
             Self::Life { .. } => "the end of the boot sequence".into(),
             Self::SnapshotMissing => {
@@ -556,6 +565,9 @@ impl Problem {
             }
             Self::SnapshotBehind { .. } => {
                 "copy the snapshot files of the newest epoch to .urb/chk, then run `play` of the runtime"
+            }
+            Self::SnapshotUnusable { .. } => {
+                "do not chop; restore the snapshot from a backup, or replay from an earlier state"
             }
             Self::SnapshotMissing => "replay from an earlier epoch or from a rock",
             Self::SnapshotElsewhere { .. } => "look for the epoch's own snapshot in backups",

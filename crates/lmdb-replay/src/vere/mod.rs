@@ -2,7 +2,7 @@
 //!
 //! This module supports disk versions 1 (one flat log, Vere 1.x to 2.12), 2 (an interrupted migration) and 3 (epochs,
 //! from Vere 3.0 on), and epoch versions 1 and 2. Of Vere's snapshots, which are images of its memory, it reads only
-//! the number of the last event.
+//! the number of the last event, and the size and first page of the heap.
 
 mod directory_lock;
 mod event;
@@ -15,6 +15,7 @@ mod pier;
 mod ranges;
 mod ship_name;
 mod snapshot_event;
+mod snapshot_heap;
 pub(crate) mod start_points;
 mod survey;
 mod text;

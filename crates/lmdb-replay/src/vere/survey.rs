@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use crate::links;
 use crate::vere::meta::{Identity, MetaRecord};
 use crate::vere::pier::{DiskVersion, Pier};
-use crate::vere::snapshot_event;
 use crate::vere::text::TextFile;
 use crate::vere::versions::read_epoc;
+use crate::vere::{snapshot_event, snapshot_heap};
 use samestep_lmdb_log::DataFile;
 use samestep_lmdb_log::Meta;
 use samestep_lmdb_log::{EpochDir, Layout};
@@ -87,6 +87,8 @@ pub struct SnapshotFiles {
     pub files: Vec<(String, u64)>,
     /// The last event that the snapshot includes, or `None` if it cannot be read from the files.
     pub event: Option<u64>,
+    /// Why Vere cannot use the files, if that can be seen without loading them.
+    pub(crate) defect: Option<String>,
 }
 
 impl SnapshotFiles {
@@ -99,18 +101,32 @@ impl SnapshotFiles {
                 files.push((name.to_owned(), metadata.len()));
             }
         }
-        let mut snapshot = Self { files, event: None };
+        let mut snapshot = Self { files, event: None, defect: None };
         // An unapplied patch may belong to a later event.
         if !snapshot.has_patch() {
             snapshot.event = snapshot_event::of(dir)?;
         }
+        if snapshot.event.is_some() && snapshot.has_north_and_south() && !snapshot.has("image.bin") {
+            // An unreadable heap must not prevent a salvage of the events.
+            let unreadable = |error| Some(format!("its files cannot be read: {error}"));
+            snapshot.defect = snapshot_heap::defect(dir).unwrap_or_else(unreadable);
+        }
         Ok(snapshot)
     }
 
-    /// Whether the snapshot is complete: `image.bin`, or `north.bin` and `south.bin`.
+    /// Whether the snapshot is complete: `image.bin`, or `north.bin` and `south.bin`. If their layout is known, these
+    /// two must also have the sizes that Vere requires, and `north.bin` must not start with a page of zeros.
     pub fn is_whole(&self) -> bool {
-        let has = |name| self.files.iter().any(|(found, _)| found == name);
-        has("image.bin") || has("north.bin") && has("south.bin")
+        self.has("image.bin") || self.has_north_and_south() && self.defect.is_none()
+    }
+
+    /// Whether the snapshot has the files that Vere 3.x loads.
+    pub(crate) fn has_north_and_south(&self) -> bool {
+        self.has("north.bin") && self.has("south.bin")
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.files.iter().any(|(found, _)| found == name)
     }
 
     /// Whether a save of the snapshot was interrupted. The files of that save then still exist, and Vere needs them to

@@ -217,6 +217,9 @@ impl Check<'_> {
                 }
             }
         }
+        if let Some(why) = survey.snapshot.defect.clone() {
+            self.add(&pier.snapshot_dir(), Problem::SnapshotUnusable { why });
+        }
         if survey.snapshot.has_patch() {
             self.add(&pier.snapshot_dir(), Problem::SnapshotPatch);
         }
@@ -343,7 +346,9 @@ impl Check<'_> {
         }
         match epoch.snapshot.event {
             _ if !epoch.snapshot.is_whole() => {
-                if leads_to(pier.root(), survey, number) {
+                if let Some(why) = epoch.snapshot.defect.clone() {
+                    self.add(&epoch.path, Problem::SnapshotUnusable { why });
+                } else if leads_to(pier.root(), survey, number) {
                     self.add(&epoch.path, Problem::SnapshotMissing);
                 } else if self.has_start {
                     self.add(&epoch.path, Problem::StartMissing);

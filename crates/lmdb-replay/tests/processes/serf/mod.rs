@@ -13,7 +13,7 @@ use samestep_noun::Noun;
 use samestep_test_support::wait_until;
 
 use crate::kernel::{self, Logged};
-use crate::model::{command, tree};
+use crate::model::{command, put_snapshot, tree};
 use crate::signals::looping;
 
 const COMMANDS: [&str; 3] = ["play", "verify --replay", "rock save --to rock"];
@@ -136,6 +136,64 @@ fn a_later_rock_hides_no_corrupt_event() {
     ship.check("verify --replay", 2, "after event 30 has mug");
     fs::remove_file(ship.path("pier/.urb/roc/20.jam")).unwrap();
     ship.check("verify --replay --serf ./serf", 2, "after event 30 has mug");
+}
+
+#[test]
+fn a_replay_of_no_event_is_no_pass() {
+    let ship = Ship::chopped(&vere::script(), &kernel::events());
+    fs::remove_file(ship.path("rock")).unwrap();
+    ship.check("rock save --serf ./serf --to rock", 0, "event 45");
+    ship.put_rock(45);
+    ship.check("verify --replay", 1, "so pass --serf");
+    ship.check("verify --replay --serf ./serf", 0, "sound");
+}
+
+#[test]
+fn the_serf_checks_each_snapshot() {
+    let ship = Ship::new(&vere::script(), &kernel::events(), &[20]);
+    let [earlier, right] = [19, 20].map(|event| {
+        ship.check(&format!("rock save -n {event} --to rock{event}"), 0, "");
+        fs::read(ship.path(&format!("rock{event}"))).unwrap()
+    });
+    let verify = "verify --replay --serf ./serf";
+    for dir in ["pier/.urb/log/0i20", "pier/.urb/chk"] {
+        vere::write_snapshot(&ship.path(dir), 20, &earlier);
+        ship.check(verify, 2, &format!("{dir}: the snapshot is unusable: it has mug"));
+        vere::write_snapshot(&ship.path(dir), 20, &[0; 8]);
+        ship.check(verify, 2, &format!("{dir}: the snapshot is unusable: the serf cannot load"));
+        vere::write_snapshot(&ship.path(dir), 20, &right);
+        ship.check(verify, 0, "sound");
+    }
+    ship.check("verify --replay --serf false", 4, "did not start as a serf");
+    for line in ["verify", "verify --replay", "chop --keep 1 --dry-run"] {
+        ship.check(line, 0, "`verify --replay --serf PROGRAM` checks them");
+    }
+}
+
+#[test]
+fn a_truncated_or_zeroed_heap_is_found_without_a_serf() {
+    const PAGE: usize = 16 * 1024;
+    let ship = Ship::new("", &kernel::events(), &[20]);
+    for (dir, refusal) in [("pier/.urb/log/0i20", 1), ("pier/.urb/chk", 2)] {
+        let dir = ship.path(dir);
+        put_snapshot(&dir, 20);
+        // Vere 3.0 wrote this record for a heap of 28 pages.
+        let road = [0, 0, 0, 536_870_560, 113_548, 536_870_560].map(u32::to_le_bytes).concat();
+        let mut south = fs::read(dir.join("south.bin")).unwrap();
+        south[14_976..15_000].copy_from_slice(&road);
+        fs::write(dir.join("south.bin"), south).unwrap();
+        for (byte, len, expected) in
+            [(1, 27 * PAGE, "needs 458752"), (1, 28 * PAGE + 1, "not a multiple"), (0, 28 * PAGE, "zeros")]
+        {
+            fs::write(dir.join("north.bin"), vec![byte; len]).unwrap();
+            ship.check("verify", 2, expected);
+            ship.check("chop --keep 1 --dry-run", refusal, "snapshot");
+        }
+        for pages in [28, 29] {
+            fs::write(dir.join("north.bin"), vec![1; pages * PAGE]).unwrap();
+            ship.check("verify", 0, "sound");
+        }
+    }
 }
 
 #[test]
