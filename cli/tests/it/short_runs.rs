@@ -22,9 +22,9 @@ x-samestep: {{clients: [c], {settings}}}
 }
 
 #[test]
-fn most_runs_are_short_if_the_clients_follow_their_length() {
+fn many_runs_are_short_if_the_clients_follow_their_length() {
     let project = require!(project(IDLE, FOLLOWS, ""));
-    project.expect("test -v --runs 48", 0, "lengths: 11 full runs, and short runs: 18 of 3s and 19 of 10s");
+    project.expect("test -v --runs 48", 0, "lengths: 28 full runs, and short runs: 13 of 3s and 7 of 10s");
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn all_runs_are_full_if_a_short_one_would_test_something_else() {
 fn a_length_is_left_out_if_the_clients_fail_in_its_quiet_time() {
     let project =
         require!(project(IDLE, "sleep $SAMESTEP_FAULT_SECONDS; test $SAMESTEP_FAULT_SECONDS -gt 2", ""));
-    project.expect("test -v --runs 6", 0, "lengths: 2 full runs, and short runs: 4 of 10s");
+    project.expect("test -v --runs 6", 0, "lengths: 3 full runs, and short runs: 3 of 10s");
 }
 
 #[test]
