@@ -18,6 +18,9 @@ pub(crate) fn failure_text(recheck: &Recheck, run: &ExplainedRun, has_saved_caus
 
 /// The last lines of a replay that passes. `replayer` is the command that repeats it, and `searcher` the one for a search.
 pub(crate) fn pass_text(recheck: &Recheck, replayer: &str, searcher: &str) -> String {
+    if recheck.is_back {
+        return BACK_AS_KNOWN.to_owned();
+    }
     let evidence = format!("The failure {}\n", evidence(recheck));
     let Some(doubt) = doubt(recheck) else { return evidence };
     let command = match recheck.runs_needed() {
@@ -76,6 +79,7 @@ fn evidence(recheck: &Recheck) -> String {
 fn doubt(recheck: &Recheck) -> Option<String> {
     let reason = match recheck.before {
         _ if recheck.is_enough() => return None,
+        _ if recheck.is_idle => "the clients now end at once, or get no answers",
         _ if recheck.failed > recheck.runs / 2 => "other failures, known or not, have ended most runs",
         None => "the failure was saved without its rate",
         Some(rate) if rate.failed == 0 => "such runs did not show the failure before either",
@@ -85,6 +89,8 @@ fn doubt(recheck: &Recheck) -> Option<String> {
     Some(format!("This does not confirm the fix, because {reason}."))
 }
 
+const BACK_AS_KNOWN: &str =
+    "The bug is still there: a similar run had the saved failure, which `x-samestep.known` accepts.\n";
 const LONGER_SEARCH: &str =
     "For a longer search, pass the whole line from sim-regressions/ to `samestep replay`.";
 /// Fewer runs can all lack a fault by chance.

@@ -30,6 +30,18 @@ fn a_fix_is_compared_with_the_saved_rate() {
 }
 
 #[test]
+fn idle_clients_and_an_entry_for_the_saved_cause_confirm_nothing() {
+    let (project, _) = require!(found(STALE_LOCK, &["db"]));
+    // Only the second restart fails now, so the saved run passes.
+    project.script("main", "mkdir /first 2>/dev/null || mkdir /lock; sync; exec sleep infinity");
+    project.write("compose.yaml", &compose(&["db"]).replace("swarm", "swarm, known: [File exists]"));
+    project.expect("replay sim-failures/1 --runs 256", 0, "The bug is still there");
+    project.script("main", IDLE);
+    project.write("compose.yaml", &compose(&["db"]).replace("sleep 3", "sleep 0"));
+    project.expect("replay sim-failures/1", 0, "does not confirm the fix, because the clients now end");
+}
+
+#[test]
 fn runs_without_the_fault_or_with_a_known_failure_confirm_nothing() {
     let (project, _) = require!(found(STALE_LOCK, &["db"]));
     project.script("main", "sleep 2; echo out of memory >&2; exit 1");

@@ -128,7 +128,7 @@ fn recheck(
             |made, planned| progress.report_saved("similar runs", made, planned),
         )
     });
-    let is_back = failed.as_ref().is_some_and(|(_, outcome)| saved.is_back_in(outcome));
+    let is_back = recheck.is_back || failed.as_ref().is_some_and(|(_, outcome)| saved.is_back_in(outcome));
     // A failure counts even if its repetition for the story does not have it.
     let with_story = |(replay, first): (Replay, Outcome)| {
         let again = with_watch(|| scenario.run(&request_with_events(&replay)));

@@ -39,6 +39,9 @@ pub(crate) struct Facts {
     pub(crate) effects: Option<Effects>,
     /// How often [similar runs](crate::campaign::search::similar) failed, if that was measured.
     pub(crate) similar: Option<Rate>,
+    /// The signs of work in the run without faults, when that rate was measured.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) work: BTreeSet<String>,
     /// Whether the failure is a difference between two runs. Release 0.1.1 did not record that.
     diverged: Option<bool>,
     /// Whether the search ended before it had shrunk the run. The next search then does that.
@@ -66,6 +69,11 @@ pub(crate) fn effects_of(summary: &Summary) -> Effects {
     effects
 }
 
+/// The part of a failure's message that a saved line has, without its values.
+pub(crate) fn key_of_message(message: &str) -> String {
+    key_of_text(&escaped(message.lines().next().unwrap_or_default()))
+}
+
 fn hash_of_cause(cause: &str) -> String {
     format!("{:016x}", xxh3_64(cause.as_bytes()))
 }
@@ -79,6 +87,7 @@ impl Facts {
             cause: outcome.cause().as_deref().map(hash_of_cause),
             effects: summary.map(effects_of),
             similar: None,
+            work: BTreeSet::new(),
             unshrunk: false,
             diverged: Some(matches!(outcome.failure(), Some(Failure::Divergence(_)))),
             members: summary.map(|it| it.members.clone()).unwrap_or_default(),
@@ -91,6 +100,7 @@ impl Facts {
 
     /// Takes the results of shrinking from the saved line that this run has repeated, if there is one.
     pub(crate) fn inherit(&mut self, saved: Option<&Self>) {
+        self.work = saved.map(|it| it.work.clone()).unwrap_or_default();
         self.unshrunk = saved.is_none_or(|it| it.unshrunk);
         // A rate belongs to the faults with which it was measured.
         let has_services =
@@ -181,7 +191,7 @@ impl Saved {
     /// Whether a run has this failure, which is known.
     pub(crate) fn is_known_in(&self, outcome: &Outcome) -> bool {
         let mut known = outcome.report.diagnostics.known.failures().map(ToString::to_string);
-        !self.message.is_empty() && known.any(|it| escaped(&it).starts_with(&self.message))
+        !self.message.is_empty() && known.any(|it| key_of_message(&it) == key_of_text(&self.message))
     }
 
     /// Hides the values of variables as the messages of `outcome` do. Release 0.1.1 saved these values.
@@ -195,10 +205,7 @@ impl Saved {
         match hash {
             Some((hash, _)) if *hash == hash_of_cause(cause) => true,
             Some((_, env!("CARGO_PKG_VERSION"))) => false,
-            _ => {
-                key_of_text(&self.message)
-                    == key_of_text(&escaped(message.lines().next().unwrap_or_default()))
-            }
+            _ => key_of_text(&self.message) == key_of_message(message),
         }
     }
 

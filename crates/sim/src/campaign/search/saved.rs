@@ -13,7 +13,7 @@ use crate::campaign::parallel::run_in_order;
 use crate::campaign::progress::Progress;
 use crate::campaign::replay_line::rate::Rate;
 use crate::campaign::replay_line::regressions;
-use crate::campaign::replay_line::saved::{Facts, Saved, other_path};
+use crate::campaign::replay_line::saved::{Facts, Saved, key_of_message, other_path};
 use crate::failure::cause::DIVERGENCE;
 use crate::failure::limit::is_stop_requested;
 use crate::failure::note::NoteKind::{Detail, SavedFailure};
@@ -105,7 +105,7 @@ impl Campaign<'_> {
             })
         });
         for ((saved, _), recheck) in lines.iter().zip(rechecks) {
-            let recheck = Recheck { is_back: self.has_found(saved), ..recheck };
+            let recheck = Recheck { is_back: recheck.is_back || self.has_found(saved), ..recheck };
             let message = if saved.message.is_empty() {
                 format!("seed {}", saved.replay.seed)
             } else {
@@ -128,13 +128,22 @@ impl Campaign<'_> {
         // A single run does not show a divergence.
         let facts = run.facts.as_ref().filter(|it| it.effects.is_some() && run.cause != DIVERGENCE)?;
         let similar = Similar::new(self.scenario, self.plan.jobs, &run.saved(), facts, self.system());
-        similar.rate(&run.cause, run.number.unwrap_or(self.report.runs), makes_runs, &mut self.fixes.ledger)
+        let rate = similar.rate(
+            &run.cause,
+            run.number.unwrap_or(self.report.runs),
+            makes_runs,
+            &mut self.fixes.ledger,
+        );
+        self.report.failed[index].facts.as_mut()?.work = self.system().work.clone();
+        rate
     }
 
     fn has_found(&self, saved: &Saved) -> bool {
         let first = self.report.failed.iter().map(|run| (&run.cause, &run.failures[0]));
         let others = self.report.other_tests.iter().map(|(cause, test)| (cause, &test.failure));
-        first.chain(others).any(|(cause, failure)| saved.is_cause(cause, &failure.to_string()))
+        let mut known = self.report.known.values().flat_map(|it| &it.example);
+        known.any(|it| key_of_message(it) == key_of_message(&saved.message))
+            || first.chain(others).any(|(cause, failure)| saved.is_cause(cause, &failure.to_string()))
     }
 
     fn system(&self) -> &System {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::kind::Kind;
 use crate::campaign::replay_line::Replay;
+use crate::campaign::replay_line::saved::key_of_message;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::effects::Effect;
 use crate::random::choice::last_branch;
@@ -19,7 +20,8 @@ pub(super) struct Entry {
     number: usize,
     /// Those of its failures that are not known.
     pub(super) causes: Vec<String>,
-    pub(super) has_known_cause: bool,
+    /// The messages of its known failures, without their values.
+    pub(super) known: Vec<String>,
     pub(super) effects: Vec<(NodeId, Effect)>,
 }
 
@@ -67,7 +69,13 @@ impl Entry {
         Self {
             number,
             causes: outcome.cause().into_iter().chain(other_tests).collect(),
-            has_known_cause: outcome.report.diagnostics.known.failures().next().is_some(),
+            known: outcome
+                .report
+                .diagnostics
+                .known
+                .failures()
+                .map(|it| key_of_message(&it.to_string()))
+                .collect(),
             effects: effects.collect(),
         }
     }

@@ -15,7 +15,7 @@ use std::ops::ControlFlow;
 
 use crate::campaign::replay_line::Replay;
 use crate::campaign::replay_line::rate::Rate;
-use crate::campaign::replay_line::saved::{Facts, Saved};
+use crate::campaign::replay_line::saved::{Facts, Saved, key_of_message};
 use crate::kernel::NodeId;
 use crate::run::request::{Outcome, Scenario};
 use crate::scenario::version::Version;
@@ -37,6 +37,9 @@ pub(crate) struct Similar<'a> {
     /// The runs have these in turn.
     kinds: Vec<Kind>,
     has_faults: bool,
+    /// The saved message without its values.
+    key: String,
+    is_idle: bool,
 }
 
 /// The similar runs of a saved failure whose own run passes.
@@ -50,8 +53,11 @@ pub struct Recheck {
     pub counted: usize,
     /// Number of those with a failure, known or not.
     pub failed: usize,
-    /// Whether a run has failed with the saved cause.
+    /// Whether a run has failed with the saved cause, known or not.
     pub is_back: bool,
+    /// Whether the clients have stopped doing the work that they did when the failure was saved.
+    #[serde(default)]
+    pub is_idle: bool,
     /// The rate of the failure when it was saved.
     pub before: Option<Rate>,
 }
@@ -123,6 +129,8 @@ impl<'a> Similar<'a> {
             config: Version::with_date_of(system.config, saved.replay.config),
             kinds: own.mix(&story, then.faults, system),
             has_faults: then.faults > 0,
+            key: key_of_message(&saved.message),
+            is_idle: !then.work.is_subset(&system.work),
             story,
         }
     }
@@ -147,7 +155,7 @@ impl<'a> Similar<'a> {
                 let has_failed = entry.causes.iter().any(|it| it == cause);
                 rate.failed += u8::from(has_failed);
                 rate.runs += u8::from(
-                    has_failed || (!entry.has_known_cause && self.story.is_tried_by(&entry.effects)),
+                    has_failed || (entry.known.is_empty() && self.story.is_tried_by(&entry.effects)),
                 );
                 ControlFlow::Continue(())
             });
@@ -174,18 +182,24 @@ impl<'a> Similar<'a> {
             needed if needed > RUNS_MIN && self.has_faults => PROBES,
             _ => 0,
         };
-        let mut recheck = Recheck { before: self.rate, ..Recheck::default() };
+        let mut recheck = Recheck { before: self.rate, is_idle: self.is_idle, ..Recheck::default() };
         let mut failed = None;
         loop {
             let flow = sampler.next(recheck.runs_missing(effort), |Sample { entry, is_probe, run }| {
                 failed = run.filter(|(_, outcome)| outcome.failure().is_some());
-                let has_passed = entry.causes.is_empty() && !entry.has_known_cause;
+                let has_passed = entry.causes.is_empty() && entry.known.is_empty();
                 recheck.runs += 1;
-                recheck.counted +=
-                    usize::from(has_passed && !is_probe && self.story.is_tried_by(&entry.effects));
+                recheck.counted += usize::from(
+                    has_passed && !is_probe && !self.is_idle && self.story.is_tried_by(&entry.effects),
+                );
                 recheck.failed += usize::from(!has_passed);
                 on_run(recheck.runs, recheck.runs + recheck.runs_missing(effort));
-                if failed.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                recheck.is_back = entry.known.contains(&self.key);
+                if failed.is_some() || recheck.is_back {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                }
             });
             if flow.is_break() {
                 return (recheck, failed);

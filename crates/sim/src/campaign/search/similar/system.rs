@@ -1,5 +1,7 @@
 //! The facts about the present system that similar runs need.
 
+use std::collections::BTreeSet;
+
 use crate::kernel::NodeId;
 use crate::kernel::coverage::Seen;
 use crate::run::request::Outcome;
@@ -13,11 +15,17 @@ pub(crate) struct System {
     pub(super) admitted: Vec<Strategy>,
     pub(super) seen: Seen,
     pub(super) config: u64,
+    /// The signs that the clients work. Saved failures have these names.
+    pub(crate) work: BTreeSet<String>,
 }
 
 impl System {
     pub(crate) fn of(without_faults: &Outcome) -> Self {
+        let lasts = without_faults.summary.as_ref().is_some_and(|it| !it.evidence.has_only_brief_clients);
+        let has_answers = without_faults.report.work.as_ref().is_some_and(|it| it.answers > 0);
+        let signs = [lasts.then_some("lasting"), has_answers.then_some("answers")];
         Self {
+            work: signs.into_iter().flatten().map(str::to_owned).collect(),
             members: without_faults.summary.as_ref().map(|it| it.members.clone()).unwrap_or_default(),
             parts: without_faults.parts.clone(),
             admitted: without_faults.admitted.clone(),
