@@ -1,5 +1,7 @@
 //! One test or more for each rule.
 
+#![expect(clippy::result_large_err, reason = "a violation ends its run")]
+
 use std::time::Duration;
 
 use super::evidence::{CommandSeen, Doubt, Evidence};
