@@ -78,6 +78,7 @@ impl Baseline {
     }
 
     /// A version has the contents with which it loses its name again. So a rename before the last write gives no version.
+    /// An empty file is no version either.
     fn find_versions(&mut self) {
         let recording = &self.end.run.recording;
         let mut walk = Walk::new(recording, Scope::Paths(Vec::new()));
@@ -99,9 +100,10 @@ impl Baseline {
                     if step.action != Action::Truncate && std::mem::replace(&mut is_renamed[index], is_target)
                     {
                         walk.advance(number - 1);
-                        self.allowed[index].extend(
-                            Some(walk.file(&self.compared[index])).filter(|it| *it != FileState::Missing),
-                        );
+                        let state = walk.file(&self.compared[index]);
+                        if !matches!(state, FileState::Missing | FileState::File { len: 0, .. }) {
+                            self.allowed[index].push(state);
+                        }
                     }
                 }
             }

@@ -1,6 +1,6 @@
 //! Describes recorded calls.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use samestep_sim::crash::{Action, Step};
@@ -85,6 +85,26 @@ pub(super) fn history<'a>(steps: &'a [Step], path: &Path) -> Vec<&'a Step> {
     }
     found.reverse();
     found
+}
+
+/// Whether a file gets another name after a failed write that the command has neither completed nor discarded.
+pub(super) fn renames_incomplete_file(history: &[&Step]) -> bool {
+    let mut missing_ends = BTreeMap::new();
+    history.iter().any(|step| {
+        match step.action {
+            Action::Write { offset, length, .. } => {
+                let end = offset + length as u64;
+                if has_failed(step) {
+                    missing_ends.insert(step.file, end);
+                } else if missing_ends.get(&step.file) == Some(&end) {
+                    missing_ends.remove(&step.file);
+                }
+            }
+            Action::Truncate | Action::Resize(0) => _ = missing_ends.remove(&step.file),
+            _ => {}
+        }
+        source(step).is_some() && missing_ends.contains_key(&step.file)
+    })
 }
 
 /// Saved failures of format 1 have a hash of these texts.

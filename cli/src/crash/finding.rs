@@ -73,7 +73,7 @@ impl<'a> Finding<'a> {
         let rejection = check.as_ref().and_then(|check| Rejection::of(baseline, &scene.aftermath, check));
         let mut suspects = match check {
             Some(_) => rejection.iter().flat_map(|it| scene.suspects(it)).collect(),
-            None => scene.wrong_files(),
+            None => scene.unknown_and_wrong_files().1,
         };
         suspects.sort_by_cached_key(|path| Some(&*baseline.subject().show(path)) != first);
         if let Some(rejection) = &rejection {
@@ -234,6 +234,9 @@ impl<'a> Finding<'a> {
                 && self.scene.intact.attributes(path) != self.scene.aftermath.disk.attributes(path) =>
             {
                 "has an earlier mode, owner or time".to_owned()
+            }
+            (_, None) if self.scene.has_lost_contents(path) && !self.scene.intact.contains(path) => {
+                "is back because its removal or rename is lost".to_owned()
             }
             _ if self.baseline.old.get(path) == Some(&state) => "has its old contents".to_owned(),
             _ if new == Some(&state) => "has its new contents".to_owned(),

@@ -40,6 +40,8 @@ pub(super) struct Coverage {
     pub(super) has_stdout: bool,
     /// A file that the command writes, but that meets no fault.
     pub(super) outside_file: Option<PathBuf>,
+    /// Without a check, the files that have passed with contents that the run without faults never gives them.
+    pub(super) unknown_versions: BTreeSet<PathBuf>,
 }
 
 pub(super) struct Judge<'a> {
@@ -122,6 +124,7 @@ impl<'a> Judge<'a> {
                 || aftermath.disk.digests([footprint]) != aftermath.run.recording.before.digests([footprint]),
             has_stdout: footprint.contains(OUTPUTS[0].as_ref()),
             outside_file: self.written_outside.iter().find(|path| footprint.reads(path)).map(PathBuf::from),
+            unknown_versions: BTreeSet::new(),
         }
     }
 
@@ -162,6 +165,7 @@ impl Coverage {
         self.has_change |= other.has_change;
         self.has_stdout |= other.has_stdout;
         self.outside_file = self.outside_file.take().or(other.outside_file);
+        self.unknown_versions.extend(other.unknown_versions);
     }
 }
 

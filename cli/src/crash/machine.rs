@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
@@ -19,7 +19,13 @@ pub(super) struct Machine {
     pub(super) binds: BTreeMap<PathBuf, Bind>,
     pub(super) variables: BTreeMap<OsString, OsString>,
     pub(super) user_id: u32,
+    pub(super) hard_links: HardLinks,
 }
+
+/// The numbers of a device and of an inode on this machine.
+pub(super) type Inode = (u64, u64);
+/// For each file with several names, its absolute paths in the directory.
+pub(super) type HardLinks = BTreeMap<Inode, BTreeSet<PathBuf>>;
 
 impl Machine {
     pub(super) fn new(subject: &Subject) -> Result<Self> {
@@ -31,7 +37,7 @@ impl Machine {
             )
             .into());
         }
-        let links = scan(subject)?;
+        let (links, hard_links) = scan(subject)?;
         let mut machine = Self {
             binds: SYSTEM
                 .iter()
@@ -40,6 +46,7 @@ impl Machine {
                 .collect(),
             variables: variables(subject),
             user_id: fs::metadata("/proc/self")?.uid(),
+            hard_links,
         };
         machine.binds.insert(directory.clone(), Bind::Own(directory.clone()));
         for share in &subject.shares {
@@ -238,8 +245,14 @@ fn variables(subject: &Subject) -> BTreeMap<OsString, OsString> {
     variables
 }
 
-/// Refuses a directory above the limits. Returns the links that lead out of it.
-fn scan(subject: &Subject) -> Result<Vec<PathBuf>> {
+/// `None` unless this is a file with several names.
+pub(super) fn shared_inode(metadata: &Metadata) -> Option<Inode> {
+    (metadata.is_file() && metadata.nlink() > 1).then(|| (metadata.dev(), metadata.ino()))
+}
+
+/// Refuses a directory above the limits. Returns the symbolic links that lead out of it, and its hard links.
+fn scan(subject: &Subject) -> Result<(Vec<PathBuf>, HardLinks)> {
+    let mut hard_links = HardLinks::new();
     let (mut count, mut bytes, mut links) = (0, 0, Vec::new());
     let mut left = vec![subject.directory.clone()];
     while let Some(directory) = left.pop() {
@@ -257,6 +270,8 @@ fn scan(subject: &Subject) -> Result<Vec<PathBuf>> {
             }
             if metadata.is_dir() && !subject.hidden.contains(&entry.path()) {
                 left.push(entry.path());
+            } else if let Some(inode) = shared_inode(&metadata) {
+                hard_links.entry(inode).or_default().insert(entry.path());
             } else if metadata.is_symlink()
                 && entry.path().canonicalize().is_ok_and(|it| !it.starts_with(&subject.directory))
             {
@@ -265,7 +280,7 @@ fn scan(subject: &Subject) -> Result<Vec<PathBuf>> {
         }
     }
     links.sort_unstable();
-    Ok(links)
+    Ok((links, hard_links))
 }
 
 const SYSTEM: [&str; 9] = ["/bin", "/etc", "/lib", "/lib64", "/nix", "/opt", "/sbin", "/snap", "/usr"];

@@ -125,9 +125,16 @@ impl Evidence<'_> {
         if is_created && has_existed {
             return Some(Mistake::RemovalFirst);
         }
-        if entry.is_some_and(|step| calls::source(step).is_some()) {
+        if let Some(rename) = entry.filter(|step| calls::source(step).is_some()) {
             let own = &earlier[earlier.iter().rposition(|step| step.action == Action::Create).unwrap_or(0)..];
-            if own.iter().any(|step| has_failed(step)) {
+            // The data can also come from an earlier version, or from another file.
+            let has_bad_source = if self.has_check() {
+                calls::renames_incomplete_file(earlier)
+            } else {
+                !later.iter().any(|step| is_write(step))
+                    && self.steps().iter().any(|step| has_failed(step) && step.time < rename.time)
+            };
+            if has_bad_source || own.iter().any(|step| has_failed(step)) {
                 return Some(Mistake::IgnoredError);
             }
             let is_early = own.iter().any(|step| step.action == Action::Create)

@@ -193,7 +193,7 @@ impl Node {
     }
 
     fn shell(&self, script: &str, process_id_offset: u32) -> Program {
-        let Machine { binds, variables, user_id } = &*self.machine;
+        let Machine { binds, variables, user_id, .. } = &*self.machine;
         let mount = |target: &PathBuf| Mount {
             target: target.clone(),
             remote: None,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use samestep_sim::crash::{Action, FileState, Fill, Plan, Snapshot, Walk};
+use samestep_sim::crash::{Action, FileState, Fill, Plan, Snapshot, Step, Walk};
 use serde::{Deserialize, Serialize};
 
 use super::baseline::Baseline;
@@ -90,8 +90,8 @@ impl<'a> Scene<'a> {
         self.plan != Plan::KEEPS_ALL && self.aftermath.disk.file(path) != self.intact.file(path)
     }
 
-    /// The files that break the default rule. One whose write has failed is first.
-    pub(super) fn wrong_files(&self) -> Vec<PathBuf> {
+    /// The files that the default rule cannot judge, and those that break it. One whose write has failed is first.
+    pub(super) fn unknown_and_wrong_files(&self) -> (Vec<PathBuf>, Vec<PathBuf>) {
         let Self { baseline, aftermath: Aftermath { disk, run, .. }, .. } = self;
         let is_wrong = |path: &PathBuf| {
             if baseline.old.contains_key(path) {
@@ -102,25 +102,41 @@ impl<'a> Scene<'a> {
             ![FileState::Directory, disk.file(path)].contains(&run.recording.before.file(path))
         };
         let paths = run.recording.before.paths(baseline.subject().top());
-        let mut wrong: Vec<_> =
-            paths.filter(|path| is_wrong(path) && !self.is_other_whole_version(path)).collect();
+        let (unknown, mut wrong): (Vec<_>, Vec<_>) =
+            paths.filter(is_wrong).partition(|path| self.may_be_whole(path));
         let failed = self.failed_file();
         wrong.sort_by_cached_key(|path| (Some(&**path) != failed, path.clone()));
-        wrong
+        (unknown, wrong)
     }
 
-    /// If space comes back, a command can skip one update and save the next, or save a later date. The run without faults
-    /// has no such version, but the file is whole.
-    fn is_other_whole_version(&self, path: &Path) -> bool {
+    /// If space comes back, a command can skip an update, try it again, or save a later date. The run without faults has
+    /// no such version. Any other difference comes from the data that the failed write has lost.
+    fn may_be_whole(&self, path: &Path) -> bool {
         if !matches!(self.crash, Crash::FullDisk(Fill { failures: Some(_), .. })) {
             return false;
         }
-        let history = calls::history(&self.aftermath.run.recording.steps, path);
+        let (steps, state) = (&self.aftermath.run.recording.steps, self.state_of(path));
+        let history = calls::history(steps, path);
+        let replaces = |step: &&&Step| calls::source(step).is_some() && path.starts_with(&step.path);
         let mut own =
             history.iter().rev().take_while(|step| !matches!(step.action, Action::Create | Action::Truncate));
-        self.state_of(path) != FileState::Missing
-            && !own.clone().any(|step| calls::has_failed(step))
-            && own.any(|step| calls::source(step).is_some() && path.starts_with(&step.path))
+        if matches!(state, FileState::Missing | FileState::File { len: 0, .. })
+            || own.clone().any(|step| calls::has_failed(step))
+            || !own.any(|step| replaces(&step))
+            || calls::renames_incomplete_file(&history)
+        {
+            return false;
+        }
+        let usual = calls::history(self.baseline.steps(), path);
+        let has_skipped = history.iter().filter(replaces).count() < usual.iter().filter(replaces).count();
+        // Both runs have the same inodes until the first failure.
+        let failed = steps.iter().find(|step| calls::has_failed(step));
+        let has_retried = failed.is_some_and(|failed| usual.iter().any(|step| step.file == failed.file));
+        let has_usual_length = match (state, self.baseline.new.get(path)) {
+            (FileState::File { len, .. }, Some(FileState::File { len: whole, .. })) => len == *whole,
+            (_, new) => new.is_some(),
+        };
+        has_skipped || has_retried || has_usual_length
     }
 
     /// The entries that the check may have noticed, and that are lost or not as after the run without faults. The most

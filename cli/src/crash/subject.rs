@@ -10,6 +10,7 @@ use std::{env, fs};
 use serde_json::{Value, json};
 
 use super::machine::mount_points;
+use super::replay::is_failure;
 use super::saved::FORMAT;
 use crate::Result;
 use crate::args::{CrashArgs, RESULTS};
@@ -40,11 +41,8 @@ impl Subject {
     pub(super) fn new(args: &CrashArgs) -> Result<Self> {
         let directory =
             fs::canonicalize(".").map_err(|error| format!("cannot open the current directory: {error}"))?;
-        // The first find creates the missing parents of the output, and later runs must not notice that.
-        let is_new = |it: &&Path| *it != Path::new("") && it.symlink_metadata().is_err();
-        let output = args.output.ancestors().take_while(is_new).last().unwrap_or(&args.output);
-        let results = args.report.iter().map(PathBuf::as_path).chain([output, Path::new(RESULTS)]);
-        let hidden: Vec<PathBuf> = results.map(resolved).collect::<Result<_>>()?;
+        let results = args.report.iter().cloned().chain(results_in(&args.output)).chain([RESULTS.into()]);
+        let hidden: Vec<PathBuf> = results.map(|it| resolved(&it)).collect::<Result<_>>()?;
         let tomorrow =
             humantime::format_rfc3339(SystemTime::now() + Duration::from_secs(24 * 3600)).to_string();
         Ok(Self {
@@ -134,6 +132,27 @@ impl Subject {
     }
 }
 
+/// The paths that failures in `output` have or will get. The user's own files in that directory stay visible.
+fn results_in(output: &Path) -> Vec<PathBuf> {
+    let is_new = |it: &Path| it != Path::new("") && it.symlink_metadata().is_err();
+    // The first find creates the missing parents of the output, and later runs must not notice that.
+    if let Some(created) = output.ancestors().take_while(|it| is_new(it)).last() {
+        return vec![created.to_owned()];
+    }
+    let is_marker = |it: &Path| {
+        it.ends_with(".gitignore") && fs::read(it).is_ok_and(|text| text.starts_with(b"# Samestep"))
+    };
+    let entries = fs::read_dir(output).into_iter().flatten().flatten().map(|entry| entry.path());
+    let (mut failures, others): (Vec<_>, Vec<_>) = entries.partition(|it| is_failure(it));
+    if output == Path::new(RESULTS) || matches!(&others[..], [only] if is_marker(only)) {
+        return vec![output.to_owned()];
+    }
+    failures.sort_unstable();
+    let numbered = (1..u32::MAX).map(|number| output.join(number.to_string()));
+    failures.extend(numbered.filter(|it| is_new(it)).take(FAILURES_MAX));
+    failures
+}
+
 /// Resolves the links in the part of `path` that exists.
 fn resolved(path: &Path) -> Result<PathBuf> {
     let path = absolute(path)?;
@@ -154,3 +173,6 @@ fn quoted(word: &OsStr) -> String {
     }
     if text.is_empty() { "''".to_owned() } else { text }
 }
+
+/// No search has more causes, because it reports only a few per mistake.
+const FAILURES_MAX: usize = 32;

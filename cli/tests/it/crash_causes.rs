@@ -58,6 +58,28 @@ fn a_harmless_file_is_not_blamed() {
 }
 
 #[test]
+fn a_stale_lock_directory_is_the_only_cause() {
+    let command = "mkdir lock; echo new >next; sync next; mv next data; rmdir lock";
+    assert_eq!(files(&causes(&require!(directory()), "", command, "mkdir lock; grep . data")), ["lock"]);
+}
+
+#[test]
+fn an_ignored_error_in_two_saves_is_one_cause() {
+    let project = require!(directory());
+    project.script("save", "for it in o d; do tr $it x <data >next || :; sync next; mv next data; done");
+    for check in ["", "--check 'grep -q . data'"] {
+        project.expect(&format!("crash {check} ./save"), 1, "cause 1 of 1: full disk: data is empty");
+    }
+}
+
+#[test]
+fn a_lost_removal_is_no_lost_write() {
+    let check = r#"[ "$SAMESTEP_EXIT_CODE" != 0 ] || [ ! -e journal ]"#;
+    let found = causes(&require!(directory()), "", "echo undo >journal; sync journal; rm journal", check);
+    assert!(found[0]["message"].to_string().contains("journal is back"), "{found:?}");
+}
+
+#[test]
 fn many_files_with_one_mistake_are_few_causes() {
     let project = require!(directory());
     for name in ('a'..='h').map(|letter| format!("{letter}.txt")).chain((8..12).map(|it| format!("{it}.log")))

@@ -1,6 +1,6 @@
 //! A pass of `samestep crash` must have covered the things on which the check depends.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::time::SystemTime;
 
 use samestep_test_support::require;
@@ -96,7 +96,52 @@ fn space_comes_back_after_the_first_error() {
     project.expect("replay sim-failures/1", 1, "space comes back");
     // If only the second update succeeds, the file is whole too.
     project.script("save", "for it in o d; do tr $it x <data >next && sync next && mv next data || :; done");
-    project.expect("crash ./save", 0, "PASSED");
+    project.expect("crash ./save", 0, "the versions of data");
+}
+
+#[test]
+fn a_version_that_is_made_from_an_incomplete_file_is_not_whole() {
+    let project = require!(directory());
+    for command in [
+        "cp data copy || :; { cat copy; echo x; } >next; sync next; mv next data",
+        "cat data >next || :; sync next; mv next data; { cat data; echo x; } >next; sync next; mv next data",
+    ] {
+        project.script("save", command);
+        project.expect("crash ./save", 1, "short or failed write");
+    }
+    project.script("save", "echo begun >log || sleep 1; date +%s >next; sync next; mv next data");
+    project.expect("crash ./save", 0, "the versions of data");
+}
+
+#[test]
+fn an_empty_file_is_no_version() {
+    let project = require!(directory());
+    project.script("save", ": >next; mv next data; echo new >next; sync next; mv next data");
+    project.expect("crash ./save", 1, "kill: data is empty");
+}
+
+#[test]
+fn a_write_to_an_existing_hard_link_is_inconclusive() {
+    let project = require!(directory());
+    fs::hard_link(project.path("data"), project.path("twin")).unwrap();
+    for (command, code, text) in [
+        ("echo new >data", 3, "its hard link twin"),
+        ("mv data moved; echo new >moved", 3, "its hard link twin"),
+        ("echo new >next; mv next data; echo more >>data", 0, "the hard links of these files"),
+    ] {
+        project.script("save", command);
+        project.expect("crash --check 'cat data; grep -q . twin' ./save", code, text);
+    }
+}
+
+#[test]
+fn the_output_directory_hides_only_failures() {
+    let project = require!(directory());
+    project.write("out/own", "old\n");
+    project.script("save", r#"[ "$(ls out)" = own ]; echo new >out/own"#);
+    for arguments in ["crash --output out ./save", "replay out/1", "crash --output out ./save"] {
+        project.expect(arguments, 1, "out/own is empty");
+    }
 }
 
 /// A test cannot mount a file system, so it adds the mount point to a saved failure.

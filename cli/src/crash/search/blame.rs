@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use samestep_sim::crash::{Plan, Snapshot};
+use samestep_sim::crash::{FileState, Plan, Snapshot};
 
 use super::causes::Causes;
 use crate::crash::baseline::Baseline;
@@ -88,7 +88,17 @@ impl Blame {
                     && passes(scene, scene.intact.with_files_of(whole, [&*suspect.path]), judge)
             })
         };
-        let culprit = suspects.iter().find(is_cure).unwrap_or(first);
+        // No experiment removes a directory, such as a stale lock. It is a more likely cause than a whole file.
+        let is_stale_directory = |suspect: &&Suspect| {
+            scene.state_of(&suspect.path) == FileState::Directory
+                && rejection.footprint.contains(&suspect.path)
+                && baseline.is_version(&first.path, scene.state_of(&first.path))
+        };
+        let culprit = suspects
+            .iter()
+            .find(is_cure)
+            .or_else(|| suspects.iter().find(is_stale_directory))
+            .unwrap_or(first);
         self.by_suspect
             .insert((likeness(baseline, first), rejection.symptom.key.clone()), likeness(baseline, culprit));
         Some(culprit.clone())

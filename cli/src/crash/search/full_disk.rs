@@ -114,10 +114,12 @@ impl Trials<'_> {
         }
         let scene = Scene::of_full_disk(self.baseline, fill, aftermath);
         if self.baseline.check.is_none() {
+            let (unknown, wrong) = scene.unknown_and_wrong_files();
             // A later file is mostly wrong because its own write has failed, and that write has its own full disk.
-            let suspects =
-                scene.wrong_files().iter().take(SUSPECTS_MAX).map(|path| scene.examine(path, None)).collect();
-            return Ok(Outcome { suspects, ..Outcome::default() });
+            let suspects = wrong.iter().take(SUSPECTS_MAX).map(|path| scene.examine(path, None)).collect();
+            let coverage =
+                Coverage { unknown_versions: unknown.into_iter().collect(), ..Coverage::default() };
+            return Ok(Outcome { coverage, symptom: None, suspects });
         }
         let check = self.judge.node.run_check(&scene.aftermath)?;
         let rejection = Rejection::of(self.baseline, &scene.aftermath, &check);

@@ -3,6 +3,7 @@
 mod blame;
 mod causes;
 mod full_disk;
+mod hard_links;
 mod report;
 mod results;
 
@@ -50,9 +51,8 @@ struct Search<'a, 'b> {
 
 pub(super) fn run(args: &CrashArgs, ending: &Ending<'_>) -> Result<Report> {
     let faults = args.faults()?;
-    let subject = Subject::new(args)?;
     let failures = samestep_sim::crash::Failures::new(&args.output);
-    let baseline = Baseline::run(subject)?;
+    let baseline = Baseline::run(Subject::new(args)?)?;
     let mut reporter = Reporter::new(&baseline, failures, &args.output)?;
     signals::defer();
     note("the command works without faults, so the search begins");
@@ -116,6 +116,8 @@ impl<'a, 'b> Search<'a, 'b> {
             doubt
         } else if !self.results.causes.list.is_empty() {
             None
+        } else if let doubt @ Some(_) = hard_links::doubt(self.baseline) {
+            doubt
         } else if all == 0 {
             Some("no call of the command needs space, so no fault was tried".to_owned())
         } else if count < all {

@@ -11,6 +11,7 @@ use samestep_sim::crash::Failures;
 use serde_json::{Value, json};
 
 use super::causes::Cause;
+use super::hard_links;
 use super::results::Results;
 use crate::Result;
 use crate::args::Fault;
@@ -83,7 +84,7 @@ impl<'a> Reporter<'a> {
             points: results.points_tried,
             points_left: results.points_left,
             crashes: results.tallies.clone(),
-            rule: describe_rule(baseline, survives_power_cuts, &mut report.notes),
+            rule: describe_rule(results, survives_power_cuts, &mut report.notes),
         });
         report
     }
@@ -108,7 +109,8 @@ impl<'a> Reporter<'a> {
 }
 
 /// Returns the rule that each state must meet, and adds notes on the changes that it does not cover.
-fn describe_rule(baseline: &Baseline, survives_power_cuts: bool, notes: &mut Vec<Note>) -> String {
+fn describe_rule(results: &Results<'_>, survives_power_cuts: bool, notes: &mut Vec<Note>) -> String {
+    let baseline = results.baseline;
     let subject = baseline.subject();
     let names = |paths: BTreeSet<&Path>| {
         let mut names: Vec<String> = paths.iter().take(LINES_MAX).map(|path| subject.show(path)).collect();
@@ -119,6 +121,9 @@ fn describe_rule(baseline: &Baseline, survives_power_cuts: bool, notes: &mut Vec
         names(baseline.changed_paths(false))
             .map(|it| NotChecked.note(format!("the files that are outside of this directory: {it}"))),
     );
+    notes.extend(names(hard_links::changed(baseline)).map(|it| {
+        NotChecked.note(format!("the hard links of these files, which the command does not see: {it}"))
+    }));
     let mut rule = "the check succeeds".to_owned();
     if subject.check.is_none() {
         let compared = names(baseline.compared.iter().map(PathBuf::as_path).collect()).unwrap_or_default();
@@ -132,6 +137,13 @@ fn describe_rule(baseline: &Baseline, survives_power_cuts: bool, notes: &mut Vec
             names(baseline.uncompared_files())
                 .map(|it| NotChecked.note(format!("the files that are new or removed: {it}"))),
         );
+        let unknown = results.judge.coverage.unknown_versions.iter().map(PathBuf::as_path).collect();
+        notes.extend(names(unknown).map(|it| {
+            NotChecked.note(format!(
+                "the versions of {it} that the command saves only after a failed write. \
+                 Use --check to test their contents"
+            ))
+        }));
         if survives_power_cuts {
             notes.extend(names(baseline.undurable_files()).map(|it| {
                 Warning.note(format!(
