@@ -30,7 +30,7 @@ fn events(project: &Project, file: &str) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-const TEST: &str = "test --runs 1 --jobs 1 --shrink 0";
+const TEST: &str = "test -v --runs 1 --jobs 1 --shrink 0";
 
 #[test]
 fn each_option_changes_the_verdict() {

@@ -131,7 +131,8 @@ fn shards_divide_the_saved_failures() {
     project.script("main", "true");
     project.write("sim-regressions/compose.txt", "1 # a\n2 # b\n3 # c\n");
     for (shard, expected) in [(1, [true, false, true]), (2, [false, true, false])] {
-        let text = project.expect(&format!("test --runs 2 --shard {shard}/2"), 0, "repeated saved failures");
+        let text =
+            project.expect(&format!("test -v --runs 2 --shard {shard}/2"), 0, "repeated saved failures");
         assert_eq!(["(a)", "(b)", "(c)"].map(|name| text.contains(name)), expected);
     }
 }

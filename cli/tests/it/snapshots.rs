@@ -49,7 +49,8 @@ x-samestep: {clients: [c], faults: {without: [restart]}}
         "client",
         "sleep $((SAMESTEP_FAULT_SECONDS + 1)); test $SAMESTEP_FAULT_SECONDS != 10 || test $(wc -l </shared/boots) -lt 3",
     );
-    let text = project.expect("test --runs 64 --jobs 1 --fail-fast --shrink 1h --seed 1", 1, "shrunk from");
+    let text =
+        project.expect("test --runs 64 --jobs 1 --fail-fast --shrink 1h --seed 1", 1, "each fault is needed");
     assert!(!text.contains("differed"), "{text}");
     assert!(project.read("sim-failures/1/report.txt").contains("setup.2007.0="), "the start must be shared");
     project.expect("replay sim-failures/1", 1, "c exited with code 1");
