@@ -62,7 +62,7 @@ fn hash(bytes: &[u8]) -> Hash {
 }
 
 /// The entry for the simulated machine of executables. A correction that can change their runs must change it.
-const MACHINE: [Hash; 2] = [*b"cpu", *b"_v3"];
+const MACHINE: [Hash; 2] = [*b"cpu", *b"_v4"];
 const OLDER_MACHINE: &str =
     "this line was saved before a correction of the simulated CPU and Linux, so the run may differ";
 pub(crate) const SEPARATOR: char = '~';
