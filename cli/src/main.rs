@@ -11,7 +11,6 @@ mod evidence;
 mod files;
 mod gdb;
 mod merge;
-mod progress;
 mod recheck;
 mod replay;
 mod report;

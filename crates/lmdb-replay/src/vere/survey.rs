@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use crate::links;
 use crate::vere::meta::{Identity, MetaRecord};
 use crate::vere::pier::{DiskVersion, Pier};
+use crate::vere::snapshot;
 use crate::vere::text::TextFile;
 use crate::vere::versions::read_epoc;
-use crate::vere::{snapshot_event, snapshot_heap};
 use samestep_lmdb_log::DataFile;
 use samestep_lmdb_log::Meta;
 use samestep_lmdb_log::{EpochDir, Layout};
@@ -104,12 +104,12 @@ impl SnapshotFiles {
         let mut snapshot = Self { files, event: None, defect: None };
         // An unapplied patch may belong to a later event.
         if !snapshot.has_patch() {
-            snapshot.event = snapshot_event::of(dir)?;
+            snapshot.event = snapshot::event::of(dir)?;
         }
         if snapshot.event.is_some() && snapshot.has_north_and_south() && !snapshot.has("image.bin") {
             // An unreadable heap must not prevent a salvage of the events.
             let unreadable = |error| Some(format!("its files cannot be read: {error}"));
-            snapshot.defect = snapshot_heap::defect(dir).unwrap_or_else(unreadable);
+            snapshot.defect = snapshot::heap::defect(dir).unwrap_or_else(unreadable);
         }
         Ok(snapshot)
     }

@@ -134,7 +134,8 @@ impl Campaign<'_> {
             makes_runs,
             &mut self.fixes.ledger,
         );
-        self.report.failed[index].facts.as_mut()?.work = self.system().work.clone();
+        let work = self.system().work.clone();
+        self.report.failed[index].facts.as_mut()?.work = work;
         rate
     }
 

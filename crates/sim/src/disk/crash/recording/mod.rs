@@ -13,7 +13,6 @@ use std::time::{Duration, SystemTime};
 use samestep_provider_traits::simulator::{Contents, User};
 use samestep_provider_traits::{Attributes, Creation, NewEntry};
 
-use crate::disk::journal::Journal;
 use crate::disk::operation::{Operation, Request, Response};
 use crate::disk::tree::{InodeId, Tree};
 use crate::disk::{Disk, Disks, FileId, Plan, Reach, UserId, contents};
@@ -37,7 +36,7 @@ pub struct Recording {
     events: Vec<(SimTime, Event)>,
     users: Vec<Arc<User>>,
     /// The removed files and the journal. A forked run exits without freeing them, which would copy each of their pages.
-    remains: (Vec<contents::Contents>, Option<Journal>),
+    remains: (Vec<contents::Contents>, Option<Box<dyn std::any::Any + Send + Sync>>),
 }
 
 /// A moment after which a crash can have another result.
@@ -273,7 +272,7 @@ impl Disks {
                 recorder.recording.remains.0.push(contents);
             }
         }
-        recorder.recording.remains.1 = disk.journal.replace(Journal::default());
+        recorder.recording.remains.1 = Some(Box::new(disk.journal.as_mut().map(std::mem::take)));
         Recording { after: Arc::new(Snapshot(after)), users: disk.users.clone(), ..recorder.recording }
     }
 }

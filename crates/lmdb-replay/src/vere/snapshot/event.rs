@@ -15,7 +15,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 /// The last event that the snapshot in `dir` includes, or `None` if there is no snapshot or its layout is unknown.
-pub(super) fn of(dir: &Path) -> io::Result<Option<u64>> {
+pub(in crate::vere) fn of(dir: &Path) -> io::Result<Option<u64>> {
     if let Some(bytes) = read(&dir.join("image.bin"), 0)? {
         return Ok((word(&bytes, 0) == IMAGE_VERSION).then(|| word(&bytes, 16)));
     }

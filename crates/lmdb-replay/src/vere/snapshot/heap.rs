@@ -8,10 +8,10 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use crate::vere::snapshot_event::PAGE_BYTES;
+use super::event::PAGE_BYTES;
 
 /// Why Vere cannot use `north.bin` and `south.bin` in `dir`. `None` if no defect was found, or the layout is unknown.
-pub(super) fn defect(dir: &Path) -> io::Result<Option<String>> {
+pub(in crate::vere) fn defect(dir: &Path) -> io::Result<Option<String>> {
     let (south_bytes, south) = len_and_first_page(&dir.join("south.bin"))?;
     let Some(heap_end) = heap_end(&south) else { return Ok(None) };
     let (north_bytes, north) = len_and_first_page(&dir.join("north.bin"))?;

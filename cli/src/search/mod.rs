@@ -1,5 +1,7 @@
 //! `samestep test`.
 
+mod progress;
+
 use std::cell::RefCell;
 use std::num::{NonZeroU64, NonZeroUsize};
 
@@ -10,10 +12,10 @@ use samestep_sim::command::{Doubt, Findings, Search, Verdict, new_seed};
 use crate::args::TestArgs;
 use crate::ending::Ending;
 use crate::files::{Files, create_for_failures};
-use crate::progress::{Narration, print_estimate};
 use crate::report::{Report, Shard};
 use crate::terminal::{counted, note};
 use crate::{Result, merge, signals};
+use progress::{Narration, print_estimate};
 
 /// Returns the exit code.
 pub(crate) fn run(args: &TestArgs) -> Result<u8> {
