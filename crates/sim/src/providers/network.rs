@@ -409,6 +409,9 @@ struct End {
     may_spin: Cell<bool>,
 }
 
+// A panic cannot leave that flag invalid, and released programs can pass a stream to `catch_unwind`.
+impl std::panic::RefUnwindSafe for End {}
+
 /// Copies `bytes` into a buffer after its first `filled` bytes. Returns how many fitted.
 #[expect(clippy::inline_always, reason = "a few instructions that run for every message")]
 #[inline(always)]
