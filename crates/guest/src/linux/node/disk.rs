@@ -10,6 +10,7 @@ use samestep_provider_traits::{self as traits, DirEntry, FileKind, Metadata, Ope
 
 use super::errors::number;
 use super::mounts::{Route, changed_paths};
+use super::overlap::{Job, serve};
 use super::tasks::Task;
 use super::{Date, World};
 use crate::linux::erased::Storage;
@@ -20,15 +21,28 @@ use crate::linux::wire::{
 use crate::service::MARKS;
 
 impl World {
-    /// Starts the task for these requests, which are done one after the other.
+    /// Starts the task for these requests. Only the sync of a directory overlaps later ones.
     pub(super) fn start_disk(&self) {
         let world = self.clone();
         self.add(Handle::DISK, |_, requests| {
             let task = async move {
-                while let Operation::Disk { call, request, user, program } = requests.next().await {
-                    let reply = world.route_path(call, request, user, program).await;
-                    world.report(call, Outcome::Disk(reply.map_err(|error| number(&error))));
-                }
+                let world = &world;
+                let start = |operation| {
+                    let Operation::Disk { call, request, user, program } = operation else { return None };
+                    let overlaps = matches!(request, DiskRequest::SyncDirectory { .. });
+                    let claim = claimed_paths(&request);
+                    let work = Box::pin(async move {
+                        let reply = world.route_path(call, request, user, program).await;
+                        world.report(call, Outcome::Disk(reply.map_err(|error| number(&error))));
+                    });
+                    Some(Job { overlaps, claim, work })
+                };
+                serve::<Vec<PathBuf>, _>(
+                    requests,
+                    |synced, moved| moved.iter().any(|top| synced.iter().any(|it| it.starts_with(top))),
+                    start,
+                )
+                .await;
             };
             [None, Some(Task::spawn(&self.providers, "serve directories", task))]
         });
@@ -231,6 +245,17 @@ impl World {
         let user =
             simulator::User { ids: owner(ids), groups, is_privileged, default_owner: owner(self.owner) };
         storage.as_user(&user)
+    }
+}
+
+/// A sync finds its directory by the path, so a rename of that directory must wait for it.
+fn claimed_paths(request: &DiskRequest) -> Vec<PathBuf> {
+    match request {
+        DiskRequest::SyncDirectory { path } => vec![as_path(path).into()],
+        DiskRequest::Rename { from: one, to: other, .. } | DiskRequest::Exchange { one, other } => {
+            vec![as_path(one).into(), as_path(other).into()]
+        }
+        _ => Vec::new(),
     }
 }
 

@@ -11,6 +11,7 @@ mod errors;
 mod file;
 mod layer;
 mod mounts;
+mod overlap;
 mod queue;
 mod reports;
 mod setup;
