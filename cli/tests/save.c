@@ -19,6 +19,9 @@ static int perform(const char *step) {
     STEP("truncate", (file = creat("data", 0644)) >= 0);
     STEP("append", (file = open("data", O_WRONLY | O_APPEND)) >= 0);
     STEP("temporary", (file = open("data.new", O_RDWR | O_CREAT | O_TRUNC, 0644)) >= 0);
+    STEP("unnamed", (file = open(".", O_RDWR | O_TMPFILE, 0644)) >= 0);
+    STEP("link", dup2(file, 9) == 9 && linkat(AT_FDCWD, "/proc/self/fd/9", AT_FDCWD, "data.new", AT_SYMLINK_FOLLOW) == 0);
+    STEP("reserve", fallocate(file, FALLOC_FL_KEEP_SIZE, 0, LENGTH) == 0 && lseek(file, 0, SEEK_END) == 0);
     STEP("write", write(file, bytes, LENGTH) == LENGTH);
     STEP("write-some", write(file, bytes, LENGTH) > 0);
     STEP("write-long", write(file, bytes, LONG_LENGTH) == LONG_LENGTH);

@@ -113,6 +113,10 @@ pub enum FileRequest {
     SetLength {
         length: u64,
     },
+    /// Allocate space up to this length. The length of the file stays.
+    Reserve {
+        length: u64,
+    },
     /// Make the file at least this long.
     Allocate {
         length: u64,
@@ -144,6 +148,8 @@ pub struct OpenFlags {
     pub is_exclusive: bool,
     pub truncates: bool,
     pub appends: bool,
+    /// `O_TMPFILE`. The last component of the path is only a label.
+    pub is_unnamed: bool,
     pub mode: u32,
 }
 
@@ -152,6 +158,7 @@ pub struct OpenFlags {
 pub enum NewEntry {
     Directory { mode: u32 },
     HardLink { original: Vec<u8> },
+    OpenFile { file: Handle },
     Symlink { target: Vec<u8> },
     Fifo { mode: u32 },
     Socket { mode: u32 },

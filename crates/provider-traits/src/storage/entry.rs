@@ -144,4 +144,7 @@ pub enum NewEntry {
         /// Unix permissions.
         mode: u32,
     },
+    /// A name for the open file with this [`Metadata::id`]. Only for samestep-guest.
+    #[doc(hidden)]
+    OpenFile { id: u64 },
 }

@@ -198,6 +198,12 @@ pub trait StorageProvider: Clone + 'static {
         self.clone()
     }
 
+    /// Creates a simulated file without a name, for `O_TMPFILE` in samestep-guest. `label` is a path in its directory, for reports.
+    #[doc(hidden)]
+    fn simulated_open_unnamed(&self, _label: &Path, _options: OpenOptions) -> Option<Simulated<Self::File>> {
+        None
+    }
+
     /// Spends the budget of one call, like [`TcpStream::poll_budget`](crate::TcpStream::poll_budget).
     fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
         let _ = cx;
@@ -313,10 +319,13 @@ pub trait File: Clone + 'static {
 
     /// Syncs only the pages of a simulated file that overlap a range, for samestep-guest. `None` if the file cannot.
     #[doc(hidden)]
-    fn simulated_range_sync(
-        &self,
-        _range: std::ops::Range<u64>,
-    ) -> Option<std::pin::Pin<Box<dyn Future<Output = io::Result<()>>>>> {
+    fn simulated_range_sync(&self, _range: std::ops::Range<u64>) -> Option<Simulated<()>> {
+        None
+    }
+
+    /// Like [`Self::allocate`], but the length of the simulated file stays. For samestep-guest.
+    #[doc(hidden)]
+    fn simulated_reserve(&self, _length: u64) -> Option<Simulated<()>> {
         None
     }
 
@@ -615,3 +624,6 @@ fn not_implemented(method: &str, path: &Path) -> io::Error {
     let message = format!("{}: this storage provider does not implement {method}", path.display());
     io::Error::new(io::ErrorKind::Unsupported, message)
 }
+
+/// An operation that only a simulated disk has.
+type Simulated<T> = std::pin::Pin<Box<dyn Future<Output = io::Result<T>>>>;

@@ -502,6 +502,7 @@ impl Disk {
                 return self.begin_without_device(kernel, operation);
             }
             Request::Open { .. }
+            | Request::OpenUnnamed { .. }
             | Request::List { .. }
             | Request::Metadata { .. }
             | Request::ReadLink { .. } => Load::Read { bytes: 0 },

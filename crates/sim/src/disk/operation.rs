@@ -17,6 +17,7 @@ use crate::kernel::{NodeId, Wait};
 #[derive(Clone, Debug)]
 pub(crate) enum Request {
     Open { path: PathBuf, options: OpenOptions },
+    OpenUnnamed { path: PathBuf, options: OpenOptions },
     CreateDirAll { path: PathBuf },
     Rename { from: PathBuf, to: PathBuf },
     Exchange { a: PathBuf, b: PathBuf },
@@ -33,7 +34,7 @@ pub(crate) enum Request {
     Read { file: FileId, offset: u64, bytes: usize },
     Write { file: FileId, offset: u64 },
     Sync { file: FileId, is_data_only: bool, range: Option<Range<u64>> },
-    Allocate { file: FileId, length: u64 },
+    Allocate { file: FileId, length: u64, keeps_len: bool },
     SetLen { file: FileId, length: u64 },
     FileMetadata { file: FileId },
     SetFileAttributes { file: FileId, attributes: Attributes },
@@ -131,6 +132,7 @@ impl Request {
         match self {
             Self::Rename { from, to } | Self::Exchange { a: from, b: to } => [Some(from), Some(to)],
             Self::Open { path, .. }
+            | Self::OpenUnnamed { path, .. }
             | Self::SyncDir { path }
             | Self::Remove { path }
             | Self::RemoveDir { path }
@@ -148,7 +150,7 @@ impl Request {
     /// The kind that traces record.
     pub(super) fn kind(&self) -> DiskOperation {
         match self {
-            Self::Open { .. } => DiskOperation::Open,
+            Self::Open { .. } | Self::OpenUnnamed { .. } => DiskOperation::Open,
             Self::Read { .. } => DiskOperation::Read,
             Self::Write { .. } => DiskOperation::Write,
             Self::Sync { .. } => DiskOperation::Sync,

@@ -98,6 +98,7 @@ impl Disk {
                 let file = self.add_handle(inode, *options, FileClass::of(path));
                 return Ok(Response::File(file));
             }
+            Request::OpenUnnamed { path, options } => return self.open_unnamed(path, *options),
             Request::Lock { path } => {
                 let inode = self.find_to_open(path, OpenOptions::read_write().create())?;
                 let file = self.tree.use_file(inode)?;
@@ -159,8 +160,8 @@ impl Disk {
             Request::Sync { file, range, .. } => {
                 self.sync(kernel, corruption, *file, operation.write_number, range.as_ref())?;
             }
-            Request::Allocate { file, length } => {
-                self.allocate(kernel, *file, *length, operation.write_number)?;
+            Request::Allocate { file, length, keeps_len } => {
+                self.allocate(kernel, *file, *length, *keeps_len, operation.write_number)?;
             }
             Request::SetLen { file, length } => {
                 self.check_writable(*file)?;
@@ -199,6 +200,7 @@ impl Disk {
         kernel: &mut Kernel<E>,
         file: FileId,
         length: u64,
+        keeps_len: bool,
         write: u64,
     ) -> io::Result<()> {
         self.check_writable(file)?;
@@ -209,11 +211,17 @@ impl Disk {
         }
         let contents = &mut self.tree.file_mut(inode).contents;
         contents.reserve(length);
-        if length > contents.len() {
+        if length > contents.len() && !keeps_len {
             contents.set_len(length, write, &mut self.pool);
             self.tree.touch(inode);
         }
         Ok(())
+    }
+
+    fn open_unnamed(&mut self, label: &Path, options: OpenOptions) -> io::Result<Response> {
+        let inode = self.tree.create_unnamed(label, options.mode_bits())?;
+        self.tree.use_file(inode)?;
+        Ok(Response::File(self.add_handle(inode, options, FileClass::of(label))))
     }
 
     fn find_to_open(&mut self, path: &Path, options: OpenOptions) -> io::Result<InodeId> {

@@ -78,14 +78,15 @@ impl StorageProvider for SimStorageProvider {
     type Lock = SimLock;
 
     fn open(&self, path: &Path, options: OpenOptions) -> impl Future<Output = io::Result<SimFile>> + use<> {
-        let (boot_id, call) = (self.boot_id, self.at(path, |path| Request::Open { path, options }));
-        async move {
-            let Response::File(file) = call.await? else { unreachable!("expected a file") };
-            let direct = options
-                .is_direct()
-                .then(|| enter(boot_id.world, |core| core.disks.direct_alignment(file.node)));
-            Ok(SimFile { open: Rc::new(OpenFile { boot_id, file, direct }) })
-        }
+        opened(self.at(path, |path| Request::Open { path, options }), options)
+    }
+
+    fn simulated_open_unnamed(
+        &self,
+        label: &Path,
+        options: OpenOptions,
+    ) -> Option<Pin<Box<dyn Future<Output = io::Result<SimFile>>>>> {
+        Some(Box::pin(opened(self.at(label, |path| Request::OpenUnnamed { path, options }), options)))
     }
 
     fn create_dir_all(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
@@ -309,7 +310,7 @@ impl File for SimFile {
     }
 
     fn allocate(&self, length: u64) -> impl Future<Output = io::Result<()>> + use<> {
-        done(self.call(|file| Request::Allocate { file, length }))
+        done(self.call(|file| Request::Allocate { file, length, keeps_len: false }))
     }
 
     fn set_len(&self, length: u64) -> impl Future<Output = io::Result<()>> + use<> {
@@ -348,6 +349,10 @@ impl File for SimFile {
         // In the runs of old replay lines, each sync covered its whole file.
         let range = enter(self.open.boot_id.world, |core| !core.programs.is_legacy).then_some(range);
         Some(Box::pin(done(self.call(|file| Request::Sync { file, is_data_only: true, range }))))
+    }
+
+    fn simulated_reserve(&self, length: u64) -> Option<Pin<Box<dyn Future<Output = io::Result<()>>>>> {
+        Some(Box::pin(done(self.call(|file| Request::Allocate { file, length, keeps_len: true }))))
     }
 
     fn note_mapped_writes(&self, are_in_flight: bool) {
@@ -400,6 +405,14 @@ impl fmt::Debug for SimLock {
 
 fn no_disk() -> io::Error {
     io::Error::new(ErrorKind::Unsupported, "the test itself has no disk: use the providers of a node")
+}
+
+async fn opened(call: Call, options: OpenOptions) -> io::Result<SimFile> {
+    let boot_id = call.boot_id;
+    let Response::File(file) = call.await? else { unreachable!("expected a file") };
+    let direct =
+        options.is_direct().then(|| enter(boot_id.world, |core| core.disks.direct_alignment(file.node)));
+    Ok(SimFile { open: Rc::new(OpenFile { boot_id, file, direct }) })
 }
 
 async fn done(call: Call) -> io::Result<()> {

@@ -1,7 +1,7 @@
 //! `Test::container_nodes`: the timers, names, processes and dates of containers on Linux.
 
 use std::collections::BTreeSet;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream, ToSocketAddrs};
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
@@ -307,15 +307,12 @@ fn a_search_begins_at_the_next_midnight_and_a_line_keeps_its_date() {
 #[test]
 fn a_call_that_programs_do_without_gets_a_warning() {
     fn probe() {
-        let flags = rustix::fs::OFlags::TMPFILE | rustix::fs::OFlags::RDWR;
-        let error = rustix::fs::open(".", flags, rustix::fs::Mode::RUSR).unwrap_err();
-        assert_eq!(io::Error::from(error).kind(), ErrorKind::Unsupported);
         let (flags, resolve) = (rustix::fs::OFlags::RDONLY, rustix::fs::ResolveFlags::empty());
         rustix::fs::openat2(rustix::fs::CWD, ".", flags, rustix::fs::Mode::empty(), resolve).unwrap_err();
     }
     require!(support());
     let report = search(1).report(|test| crate::customer(test, probe));
-    assert_report(&report, true, &["refuses open with O_TMPFILE", "refuses openat2"]);
+    assert_report(&report, true, &["refuses openat2"]);
 }
 
 const DAY: u64 = 86_400;

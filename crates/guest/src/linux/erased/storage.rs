@@ -21,6 +21,7 @@ pub(crate) trait Storage {
     fn as_user(&self, user: &User) -> Box<dyn Storage>;
     fn inodes(&self) -> Option<Rc<dyn Inodes>>;
     fn open(&self, path: &Path, options: OpenOptions) -> BoxFuture<io::Result<Rc<dyn File>>>;
+    fn open_unnamed(&self, label: &Path, options: OpenOptions) -> BoxFuture<io::Result<Rc<dyn File>>>;
     fn rename(&self, from: &Path, to: &Path) -> BoxFuture<io::Result<()>>;
     fn exchange(&self, one: &Path, other: &Path) -> BoxFuture<io::Result<()>>;
     fn remove(&self, path: &Path) -> BoxFuture<io::Result<()>>;
@@ -44,6 +45,8 @@ pub(crate) trait File {
     fn sync_range(&self, range: Range<u64>) -> BoxFuture<io::Result<()>>;
     fn sync_all(&self) -> BoxFuture<io::Result<()>>;
     fn allocate(&self, length: u64) -> BoxFuture<io::Result<()>>;
+    /// Allocates space and keeps the length, if the provider can.
+    fn reserve(&self, length: u64) -> BoxFuture<io::Result<()>>;
     fn set_len(&self, length: u64) -> BoxFuture<io::Result<()>>;
     fn metadata(&self) -> BoxFuture<io::Result<Metadata>>;
     fn set_attributes(&self, attributes: Attributes) -> BoxFuture<io::Result<()>>;
@@ -75,6 +78,13 @@ impl<T: traits::StorageProvider> Storage for T {
     fn open(&self, path: &Path, options: OpenOptions) -> BoxFuture<io::Result<Rc<dyn File>>> {
         let opening = self.open(path, options);
         Box::pin(async move { Ok(Rc::new(opening.await?) as _) })
+    }
+
+    fn open_unnamed(&self, label: &Path, options: OpenOptions) -> BoxFuture<io::Result<Rc<dyn File>>> {
+        let opening = self
+            .simulated_open_unnamed(label, options)
+            .ok_or_else(|| io::Error::from_raw_os_error(libc::EOPNOTSUPP));
+        Box::pin(async move { Ok(Rc::new(opening?.await?) as _) })
     }
 
     fn rename(&self, from: &Path, to: &Path) -> BoxFuture<io::Result<()>> {
@@ -153,6 +163,10 @@ impl<T: traits::File> File for T {
 
     fn allocate(&self, length: u64) -> BoxFuture<io::Result<()>> {
         Box::pin(self.allocate(length))
+    }
+
+    fn reserve(&self, length: u64) -> BoxFuture<io::Result<()>> {
+        self.simulated_reserve(length).unwrap_or_else(|| Box::pin(async { Ok(()) }))
     }
 
     fn set_len(&self, length: u64) -> BoxFuture<io::Result<()>> {

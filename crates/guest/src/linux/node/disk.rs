@@ -9,6 +9,7 @@ use samestep_provider_traits::simulator;
 use samestep_provider_traits::{self as traits, DirEntry, FileKind, Metadata, OpenOptions};
 
 use super::errors::number;
+use super::file::OpenFiles;
 use super::mounts::{Route, changed_paths};
 use super::overlap::{Job, serve};
 use super::tasks::Task;
@@ -142,7 +143,9 @@ impl World {
                     .expect("only a root directory has entries to copy")
                     .copy_up(&path, stat, bytes)?;
             }
-            DiskRequest::Create { path, entry } => create(storage, as_path(&path), entry).await?,
+            DiskRequest::Create { path, entry } => {
+                create(storage, as_path(&path), entry, &self.files, route).await?
+            }
             DiskRequest::SetAttributes { path, attributes: new } => {
                 unless_unsupported(storage.set_attributes(as_path(&path), attributes(new, self.date)).await)?;
             }
@@ -192,7 +195,8 @@ impl World {
         route: Route,
     ) -> io::Result<Stat> {
         let status = |metadata: Metadata| self.stat(&metadata, inode_by_name(path), route);
-        let file = match storage.open(as_path(path), options(flags)).await {
+        let open = if flags.is_unnamed { Storage::open_unnamed } else { Storage::open };
+        let file = match open(storage, as_path(path), options(flags)).await {
             Ok(file) => file,
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::AlreadyExists) => {
                 return Err(error);
@@ -290,7 +294,13 @@ fn needed_directories<'a>(request: &'a DiskRequest, shares: &[PathBuf]) -> Vec<(
         .collect()
 }
 
-async fn create(storage: &dyn Storage, path: &Path, entry: NewEntry) -> io::Result<()> {
+async fn create(
+    storage: &dyn Storage,
+    path: &Path,
+    entry: NewEntry,
+    files: &OpenFiles,
+    route: Route,
+) -> io::Result<()> {
     let entry = match entry {
         NewEntry::Directory { mode } => {
             // Some providers would accept a directory that exists, and create the missing ones above.
@@ -301,6 +311,7 @@ async fn create(storage: &dyn Storage, path: &Path, entry: NewEntry) -> io::Resu
             traits::NewEntry::Directory { mode }
         }
         NewEntry::HardLink { original } => traits::NewEntry::HardLink { original: as_path(&original).into() },
+        NewEntry::OpenFile { file } => traits::NewEntry::OpenFile { id: files.id_on(file, route).await? },
         NewEntry::Symlink { target } => traits::NewEntry::Symlink { target: as_path(&target).into() },
         NewEntry::Fifo { mode } => traits::NewEntry::Fifo { mode },
         NewEntry::Socket { mode } => traits::NewEntry::Socket { mode },

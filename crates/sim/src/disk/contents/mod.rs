@@ -209,6 +209,11 @@ impl Contents {
 
     /// Truncates the file, or extends it with zeros. Moves the buffers of truncated sectors to `pool`.
     pub(super) fn set_len(&mut self, len: u64, write: u64, pool: &mut BufferPool) {
+        if len == self.len {
+            // This frees the blocks that were reserved beyond the end.
+            self.allocated = self.allocated.min(len);
+            self.preallocated = self.preallocated.min(len);
+        }
         if len < self.len {
             let size = self.sector_bytes as u64;
             let end_of_sector = len.next_multiple_of(size);

@@ -290,6 +290,7 @@ fn describe(operation: &Operation, creates: bool) -> Option<String> {
             format!("link({})", both(original, path))
         }
         Request::CreateEntry { path, entry: NewEntry::Symlink { .. } } => format!("symlink({})", name(path)),
+        Request::CreateEntry { path, entry: NewEntry::OpenFile { .. } } => format!("linkat({})", name(path)),
         Request::CreateEntry { path, .. } => format!("mknod({})", name(path)),
         Request::SetAttributes { attributes, .. } | Request::SetFileAttributes { attributes, .. } => {
             match attributes {

@@ -21,10 +21,24 @@ impl Tree {
         Ok(inode)
     }
 
+    /// Creates an empty file without an entry, as `O_TMPFILE` does in the directory of `label`.
+    pub(in crate::disk) fn create_unnamed(&mut self, label: &Path, mode: u32) -> io::Result<InodeId> {
+        let (directory, _) = self.split(label)?;
+        self.permit(directory, WRITE | SEARCH)?;
+        let inode = self.allocate_in(directory, self.new_file(Kind::Regular, mode));
+        self.numbers.assign(inode);
+        Ok(inode)
+    }
+
     pub(in crate::disk) fn create_entry(&mut self, path: &Path, entry: &NewEntry) -> io::Result<()> {
         let inode = match entry {
             NewEntry::Directory { mode } => Inode::directory(*mode, self.now),
             NewEntry::HardLink { original } => self.new_file(Kind::Alias(self.find(original)?), 0),
+            NewEntry::OpenFile { id } => {
+                let open =
+                    self.files().find(|(inode, file)| file.user_count > 0 && self.numbers.of(*inode) == *id);
+                self.new_file(Kind::Alias(open.ok_or(ErrorKind::NotFound)?.0), 0)
+            }
             NewEntry::Symlink { target } => self.new_file(Kind::Symlink(target.clone()), 0o777),
             NewEntry::Fifo { mode } => self.new_file(Kind::Fifo, *mode),
             NewEntry::Socket { mode } => self.new_file(Kind::Socket, *mode),
@@ -245,11 +259,17 @@ impl Tree {
         id
     }
 
-    fn add(&mut self, name: Name, inode: Inode) -> InodeId {
+    /// Allocates an inode with the owner that a new entry of `directory` gets.
+    fn allocate_in(&mut self, directory: InodeId, inode: Inode) -> InodeId {
         let id = self.allocate(inode);
         if let Some(user) = &self.user {
-            self.set_attributes(id, user.new_entry(&self.metadata(id), &self.metadata(name.0)));
+            self.set_attributes(id, user.new_entry(&self.metadata(id), &self.metadata(directory)));
         }
+        id
+    }
+
+    fn add(&mut self, name: Name, inode: Inode) -> InodeId {
+        let id = self.allocate_in(name.0, inode);
         self.set_entry(&name, Some(id));
         self.changes.push(Change::new(id, None, Some(name)));
         id

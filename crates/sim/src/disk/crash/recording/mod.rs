@@ -338,7 +338,10 @@ impl Disk {
         if action.is_none()
             && !matches!(
                 request,
-                Request::Open { .. } | Request::SetAttributes { .. } | Request::SetFileAttributes { .. }
+                Request::Open { .. }
+                    | Request::OpenUnnamed { .. }
+                    | Request::SetAttributes { .. }
+                    | Request::SetFileAttributes { .. }
             )
         {
             return;
@@ -421,7 +424,7 @@ impl Recorder {
     /// Returns the path of a call, and keeps those of the open files current.
     fn track_path(&mut self, request: &Request, outcome: &io::Result<Response>) -> PathBuf {
         match (request, outcome) {
-            (Request::Open { path, .. }, Ok(Response::File(file))) => {
+            (Request::Open { path, .. } | Request::OpenUnnamed { path, .. }, Ok(Response::File(file))) => {
                 _ = self.paths.insert(file.handle, path.clone());
             }
             (Request::Rename { from, to }, _) => {
@@ -466,6 +469,9 @@ impl Recorder {
             Request::Exchange { a, .. } => Action::Exchange { from: a.clone() },
             Request::CreateEntry { entry: NewEntry::HardLink { original }, .. } => {
                 Action::Link { from: original.clone() }
+            }
+            Request::CreateEntry { path, entry: NewEntry::OpenFile { .. } } => {
+                Action::Link { from: path.with_file_name("#unnamed") }
             }
             Request::CreateEntry { entry: NewEntry::Symlink { .. }, .. } => Action::Symlink,
             Request::CreateEntry { entry: NewEntry::Directory { .. }, .. } | Request::CreateDirAll { .. } => {

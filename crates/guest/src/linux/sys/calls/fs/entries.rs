@@ -4,9 +4,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::path::{Follow, Path, Resolved, resolve_all};
 use super::users::{check_sticky, may_link};
-use super::{ask, open, tmpfs};
+use super::{ask, contents, open, tmpfs};
+use crate::linux::kernel::{Contents, FileId};
 use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
+use crate::linux::sys::calls::waiting::holding;
 use crate::linux::wire::{DiskRequest, Errno, FileType, NewEntry, Stat};
 
 pub(crate) fn mkdir(path: Text, mode: Mode) -> Result<(), Errno> {
@@ -41,7 +43,15 @@ pub(crate) fn link(original: Text, path: Text) -> Result<(), Errno> {
 
 pub(crate) fn linkat(from: Fd, original: Text, directory: Fd, path: Text, flags: Flags) -> Result<(), Errno> {
     let follows = flags.only(libc::AT_SYMLINK_FOLLOW | libc::AT_EMPTY_PATH)?.has(libc::AT_SYMLINK_FOLLOW);
-    let (stat, original) = Path::at(from, original)?.stat(Follow::unless(!follows))?;
+    let original = original.read()?;
+    if original.is_empty() && flags.has(libc::AT_EMPTY_PATH) {
+        let file = from.file()?;
+        return holding(file, || link_open_file(file, &Path::at(directory, path)?));
+    }
+    let (stat, original) = Path::new(from, original)?.stat(Follow::unless(!follows))?;
+    if let Some(file) = original.descriptor().filter(|_| follows) {
+        return holding(file, || link_open_file(file, &Path::at(directory, path)?));
+    }
     let original = original.changeable().map_err(|_| libc::EXDEV)?;
     let path = Path::at(directory, path)?;
     if !may_link(stat) {
@@ -55,6 +65,26 @@ pub(crate) fn linkat(from: Fd, original: Text, directory: Fd, path: Text, flags:
     with_kernel(|kernel| kernel.note_link(stat));
     with_files(|files| files.notify_file(stat, libc::IN_ATTRIB));
     Ok(())
+}
+
+/// Of the files without a name, only one of `O_TMPFILE` can get one, and only once.
+fn link_open_file(file: FileId, path: &Path) -> Result<(), Errno> {
+    let (named, stat) = (contents::snapshot(file).map_err(|_| libc::EXDEV)?, contents::stat(file)?);
+    if stat.links == 0 && named.flags & open::UNNAMED == 0 {
+        return Err(libc::ENOENT);
+    }
+    if !may_link(stat) {
+        return Err(libc::EPERM);
+    }
+    match named.contents {
+        Contents::Disk(file) => create(path, &NewEntry::OpenFile { file }),
+        Contents::Memory(memory) if tmpfs::has(&named.path) => path.resolve(Follow::No, |new| {
+            check_same_mount(&named.path, &new.path).and_then(|()| tmpfs::link(&new.path, memory.clone()))
+        }),
+        _ => Err(libc::EXDEV),
+    }?;
+    with_kernel(|kernel| kernel.note_link(stat));
+    with_files(|files| files.named(file).map(|file| file.flags &= !open::UNNAMED))
 }
 
 pub(crate) fn symlink(target: Text, path: Text) -> Result<(), Errno> {

@@ -28,9 +28,6 @@ pub(crate) fn creat(path: Text, mode: Mode) -> Result<i32, Errno> {
 }
 
 pub(crate) fn openat(directory: Fd, path: Text, flags: Flags, mode: Mode) -> Result<i32, Errno> {
-    if flags.0 & libc::O_TMPFILE == libc::O_TMPFILE {
-        return Err(refused("open with O_TMPFILE", libc::EOPNOTSUPP));
-    }
     let path = Path::at(directory, path)?;
     with_kernel(|kernel| kernel.process.descriptors.check_capacity(1))?;
     let file = super::capture::open(&path, flags, mode).inspect_err(|errno| report_failure(&path, *errno))?;
@@ -109,6 +106,9 @@ pub(crate) fn open_file(path: &Path, flags: Flags, mode: Mode) -> Result<FileId,
         let (stat, path) = path.stat(follow)?;
         return add(&path, stat, flags, Contents::None);
     }
+    if flags.has(UNNAMED) {
+        return open_unnamed(path, flags, mode);
+    }
     if flags.has(libc::O_CREAT) && flags.has(libc::O_DIRECTORY) {
         return Err(if path.names_directory() { libc::EISDIR } else { libc::EINVAL });
     }
@@ -125,6 +125,31 @@ pub(crate) fn open_file(path: &Path, flags: Flags, mode: Mode) -> Result<FileId,
     })
 }
 
+/// Creates a file of `O_TMPFILE`. It keeps that flag only if linkat(2) may give it a name.
+fn open_unnamed(directory: &Path, flags: Flags, mode: Mode) -> Result<FileId, Errno> {
+    if flags.has(libc::O_CREAT) || !flags.has(libc::O_DIRECTORY) || !flags.has(libc::O_ACCMODE) {
+        return Err(libc::EINVAL);
+    }
+    let (stat, mut label) = directory.stat(Follow::unless(flags.has(libc::O_NOFOLLOW)))?;
+    check_search(stat)?;
+    label.push(b"#unnamed");
+    let creation = Flags(flags.0 & !libc::O_DIRECTORY | libc::O_CREAT | libc::O_EXCL);
+    let opened = if tmpfs::has(&label.path) {
+        let memory = tmpfs::create(&label.path, FileType::Regular, masked(mode))?;
+        with_kernel(|kernel| kernel.node.shared_memory.remove(&label.path))?;
+        add_regular(&label, shared::stat(&memory)?, creation, Contents::Memory(memory), true)
+    } else {
+        open_on_disk(&label, creation, mode)
+    };
+    let file = opened.map_err(|errno| {
+        if errno == libc::EOPNOTSUPP { refused("open with O_TMPFILE", errno) } else { errno }
+    })?;
+    if flags.has(libc::O_EXCL) {
+        with_files(|files| files.named(file).map(|file| file.flags &= !UNNAMED))?;
+    }
+    Ok(file)
+}
+
 fn open_on_disk(path: &Resolved, flags: Flags, mode: Mode) -> Result<FileId, Errno> {
     running::check_open(path, flags)?;
     let (umask, is_watching) = with_kernel(|kernel| (kernel.process.umask, kernel.node.files.is_watching()));
@@ -134,6 +159,7 @@ fn open_on_disk(path: &Resolved, flags: Flags, mode: Mode) -> Result<FileId, Err
         is_exclusive: flags.has(libc::O_EXCL),
         truncates: flags.has(libc::O_TRUNC) && !flags.has(libc::O_DIRECTORY),
         appends: flags.has(libc::O_APPEND),
+        is_unnamed: flags.has(UNNAMED),
         mode: mode.0 & !umask & 0o7777,
     };
     // A new file would hide the one of the image, so it begins as a copy.
@@ -176,7 +202,9 @@ fn add_regular(
     contents: Contents,
     is_new: bool,
 ) -> Result<FileId, Errno> {
-    with_files(|files| is_new.then(|| files.notify(&path.path, stat, libc::IN_CREATE, 0)));
+    if is_new && !flags.has(UNNAMED) {
+        with_files(|files| files.notify(&path.path, stat, libc::IN_CREATE, 0));
+    }
     let file = add_checked(path, stat, flags, contents, is_new)?;
     if flags.has(libc::O_TRUNC) {
         let resized = with_page_caches(|caches, _| caches.get(stat.inode).map(|cache| cache.resized(0)));
@@ -374,5 +402,7 @@ fn report_failure(path: &Path, errno: Errno) {
 
 /// `O_LARGEFILE` of the kernel, which Linux shows on 64 bits too. The C library has it as 0.
 const LARGE_FILE: i32 = 0o100_000;
+/// The bit that `O_TMPFILE` has besides `O_DIRECTORY`.
+pub(super) const UNNAMED: i32 = libc::O_TMPFILE & !libc::O_DIRECTORY;
 const READ_WRITE: u32 = libc::S_IRUSR | libc::S_IWUSR;
 const RECORD_HEAD_BYTES: usize = 19;

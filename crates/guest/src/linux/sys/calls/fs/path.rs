@@ -316,7 +316,7 @@ impl Resolved {
             })
     }
 
-    fn push(&mut self, name: &[u8]) {
+    pub(super) fn push(&mut self, name: &[u8]) {
         if !self.path.is_empty() {
             self.path.push(b'/');
         }

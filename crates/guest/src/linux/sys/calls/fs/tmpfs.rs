@@ -61,14 +61,19 @@ fn create_entry(path: &[u8], entry: &NewEntry) -> Result<(), Errno> {
         NewEntry::Symlink { target } => {
             create(path, FileType::Symlink, 0o777)?.file.write_all_at(target, 0).map_err(errno)
         }
-        NewEntry::HardLink { original } => {
-            check_creation(path)?;
-            let memory = Some(find(original)?).filter(|it| !is_directory(it)).ok_or(libc::EPERM)?;
-            memory.status().links += 1;
-            insert(path, memory);
-            Ok(())
-        }
+        NewEntry::OpenFile { .. } => Err(libc::EXDEV),
+        NewEntry::HardLink { original } => link(path, find(original)?),
     }
+}
+
+pub(super) fn link(path: &[u8], memory: Arc<MemoryFile>) -> Result<(), Errno> {
+    check_creation(path)?;
+    if is_directory(&memory) {
+        return Err(libc::EPERM);
+    }
+    memory.status().links += 1;
+    insert(path, memory);
+    Ok(())
 }
 
 fn insert(path: &[u8], memory: Arc<MemoryFile>) {

@@ -3,12 +3,13 @@
 mod holes;
 
 use super::path::Path;
-use super::{ask, contents, open};
+use super::{ask, ask_file, contents, open};
+use crate::linux::kernel::Contents;
 use crate::linux::process::with_files;
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Text};
 use crate::linux::sys::calls::refused;
 use crate::linux::sys::calls::waiting::holding;
-use crate::linux::wire::{DiskRequest, Errno};
+use crate::linux::wire::{DiskRequest, Errno, FileRequest};
 
 pub(crate) fn fsync(fd: Fd) -> Result<(), Errno> {
     contents::sync(fd.file()?, false)
@@ -57,7 +58,6 @@ pub(crate) fn ftruncate(fd: Fd, length: i64) -> Result<(), Errno> {
     contents::truncate(fd.file()?, length.try_into().map_err(|_| libc::EINVAL)?)
 }
 
-/// Space beyond the end of a file is not reserved.
 pub(crate) fn fallocate(fd: Fd, mode: Flags, offset: i64, length: i64) -> Result<(), Errno> {
     const ZEROS: i32 = libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE;
     let file = fd.file()?;
@@ -79,7 +79,13 @@ pub(crate) fn fallocate(fd: Fd, mode: Flags, offset: i64, length: i64) -> Result
         if mode.has(ZEROS) {
             holes::punch(file, offset.cast_unsigned(), end)?;
         }
-        if keeps_size { Ok(()) } else { contents::allocate(file, end) }
+        match contents::snapshot(file)?.contents {
+            _ if !keeps_size => contents::allocate(file, end),
+            Contents::Disk(handle) if !mode.has(libc::FALLOC_FL_PUNCH_HOLE) => {
+                ask_file(handle, FileRequest::Reserve { length: end }).map(drop)
+            }
+            _ => Ok(()),
+        }
     })
 }
 
