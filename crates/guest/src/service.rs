@@ -10,6 +10,7 @@ use std::time::Duration;
 
 /// The settings that [`Program`](crate::Program) has no method for. Paths of the node are absolute and have no links.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the settings are independent of each other")]
 pub struct Service {
     /// `false` for a program that a Rust test describes.
     pub is_compose: bool,
@@ -29,6 +30,8 @@ pub struct Service {
     pub syncs_changes: bool,
     /// Whether the container has an init process, so that the program is not process 1.
     pub has_init: bool,
+    /// Whether no worker of io_uring is delayed, because only one run is recorded. See [`RING_ORDER`].
+    pub has_prompt_workers: bool,
     /// Is added to the id of the first process, so that it differs from those of an earlier boot.
     pub process_id_offset: u32,
     /// Qualifies the host name in `/etc/hosts`.
@@ -121,3 +124,6 @@ pub const MARKS: &str = "proc/copied-up";
 
 /// The beginning of the key of each warning about a call that most programs do without.
 pub const REFUSED_CALL: &str = "refused-call:";
+
+/// The key of the warning that a program with [`Service::has_prompt_workers`] has used such a worker.
+pub const RING_ORDER: &str = "order of io_uring";

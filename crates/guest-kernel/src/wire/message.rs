@@ -38,6 +38,8 @@ pub struct Start {
     pub may_get_commands: bool,
     /// Whether the process reports each system call.
     pub traces_calls: bool,
+    /// Whether the program and its children may use io_uring.
+    pub allows_rings: bool,
     /// Whether the processes of an executable send [`Step::Stop`].
     pub is_debugged: bool,
 }
@@ -278,6 +280,10 @@ pub enum Report {
         call: String,
         errno: Errno,
     },
+    /// A program has tried io_uring without [`Start::allows_rings`].
+    RefusedRing,
+    /// A worker of io_uring waits before an operation, or after it.
+    LateOperation { operation: String, time: Duration, is_after: bool },
     /// Process 1 has no handler for this signal of the test, so Linux discards it.
     Discarded(u8),
     /// A process has made memory executable.

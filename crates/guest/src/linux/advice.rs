@@ -9,6 +9,7 @@ pub(crate) enum Advice {
     ProvideFile,
     FailOnUnsupported,
     FailOnPanic,
+    AllowRings,
 }
 
 impl Advice {
@@ -21,6 +22,7 @@ impl Advice {
                 "put it into the image or `volumes`, or use `x-samestep.share`",
             ),
             Self::FailOnUnsupported => ("; `Program::fail_on_unsupported` makes this a failure", ""),
+Self::AllowRings => ("call `Program::io_uring`", "give the service `security_opt: [seccomp=unconfined]`"),
             Self::FailOnPanic => ("; `Program::fail_on_panic` makes this a failure", ""),
         };
         if is_service { for_compose } else { for_rust }

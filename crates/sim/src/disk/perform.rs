@@ -95,8 +95,7 @@ impl Disk {
                 }
                 let inode = self.find_to_open(path, *options)?;
                 self.tree.use_file(inode)?;
-                let file = self.add_handle(inode, *options, FileClass::of(path));
-                return Ok(Response::File(file));
+                return Ok(Response::File(self.add_handle(inode, *options, FileClass::of(path))));
             }
             Request::OpenUnnamed { path, options } => return self.open_unnamed(path, *options),
             Request::Lock { path } => {

@@ -170,7 +170,7 @@ impl Kernel {
 
     /// Makes all other threads of the running process end. Returns whether there are any.
     pub fn kill_other_threads(&mut self, survivor: ThreadId) -> bool {
-        let others: Vec<_> = self.threads.of_process(self.process.id).filter(|it| *it != survivor).collect();
+        let others: Vec<_> = self.threads.with_hidden(self.process.id).filter(|it| *it != survivor).collect();
         for thread in &others {
             self.kill_thread(*thread);
         }
@@ -179,6 +179,8 @@ impl Kernel {
 
     /// Resets the state that execve(2) does not keep, except for the memory.
     pub fn begin_executable(&mut self, thread: ThreadId) {
+self.rings().end_thread(thread);
+self.rings().end_process();
         for descriptor in self.process.descriptors.closing_on_exec() {
             self.close(descriptor).expect("a listed descriptor must be open");
         }
@@ -193,14 +195,21 @@ impl Kernel {
     pub fn kill_process(&mut self, id: u32, exit: Exit) {
         self.existing_process(id).exit.get_or_insert(exit);
         self.end_program_of(id, exit.into());
-        for thread in self.threads.of_process(id).collect::<Vec<_>>() {
+        for thread in self.threads.with_hidden(id).collect::<Vec<_>>() {
             self.kill_thread(thread);
         }
     }
 
     /// Whether the running process has no other thread than the running one.
     pub fn is_single_threaded(&self) -> bool {
-        self.threads.of_process(self.process.id).count() == 1
+        self.threads.with_hidden(self.process.id).count() == 1
+    }
+
+    /// Makes the hidden threads of the running process end, if `thread` is its last other one.
+    pub fn kill_hidden_after(&mut self, thread: ThreadId, exit: Exit) {
+        if self.process.exit.is_none() && !self.is_single_threaded() && self.threads.of_process(self.process.id).eq([thread]) {
+            self.kill_process(self.process.id, exit);
+        }
     }
 
     /// Makes the running process a zombie, before its last thread ends. It is not the last leader.
@@ -209,6 +218,7 @@ impl Kernel {
         for descriptor in self.process.descriptors.numbers().collect::<Vec<_>>() {
             self.close(descriptor).expect("a listed descriptor must be open");
         }
+self.rings().end_process();
         self.set_alarm(None);
         self.cpu_timers.retain(|(id, _), _| *id != self.process.id);
         self.node.files.note_end_of_process(self.process.id);

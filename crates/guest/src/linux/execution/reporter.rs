@@ -44,6 +44,7 @@ pub(super) struct Reporter {
     /// Whether a restart hides the error of the program.
     restarts: bool,
     is_service: bool,
+    pub(super) has_prompt_workers: bool,
     compute_limit: Duration,
     executable: Option<PathBuf>,
     /// The executables and libraries that were loaded.
@@ -90,6 +91,7 @@ impl Reporter {
             fails_on_panic: settings.fails_on_panic,
             fails_on_unsupported: settings.fails_on_unsupported,
             restarts,
+has_prompt_workers: settings.service.has_prompt_workers,
             is_service: settings.service.is_compose,
             compute_limit: settings.compute_limit,
             executable: if let Main::Executable(path) = main { Some(path.clone()) } else { None },
@@ -134,6 +136,10 @@ impl Reporter {
                 }
                 Report::Warning { message, stack } => self.warn(&message, &stack),
                 Report::Refused { call, errno } => self.warn_of_refusal(&call, errno),
+Report::RefusedRing => self.warn_of_refused_ring(),
+Report::LateOperation { operation, time, is_after } => self.providers.print_waits(&mut || {
+vec![format!("io_uring {} {operation} {time:?} late", if is_after { "completes" } else { "begins" })]
+}),
                 Report::Unsupported { call, errno, stack } => self.handle_unsupported(call, errno, &stack)?,
                 Report::Crashed { process, is_first, signal, stack } => {
                     let caller = call_site(&stack).caller;
@@ -355,6 +361,12 @@ impl Reporter {
             io::Error::from_raw_os_error(errno)
         );
         self.providers.warn(&[crate::service::REFUSED_CALL, call].concat(), &message);
+    }
+
+    fn warn_of_refused_ring(&self) {
+        let switch = Advice::AllowRings.text(self.is_service);
+        let message = format!("io_uring is blocked, as in Docker by default. To test with it, {switch}");
+        self.providers.warn("io_uring is blocked", &message);
     }
 
     fn handle_panic(&mut self, panic: Panic) -> Result<(), RunError> {

@@ -144,7 +144,7 @@ impl World {
                     .copy_up(&path, stat, bytes)?;
             }
             DiskRequest::Create { path, entry } => {
-                create(storage, as_path(&path), entry, &self.files, route).await?
+                create(storage, as_path(&path), entry, &self.files, route).await?;
             }
             DiskRequest::SetAttributes { path, attributes: new } => {
                 unless_unsupported(storage.set_attributes(as_path(&path), attributes(new, self.date)).await)?;

@@ -148,12 +148,12 @@ fn anonymous(report: &mut Report, _: &Path) {
         "barriers",
         call!(SYS_membarrier, 0).map(|all| all & i64::from(libc::MEMBARRIER_CMD_PRIVATE_EXPEDITED)),
     );
-    let page = call!(SYS_mmap, 0, 1, 0, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS, -1).unwrap();
+    let page = call!(SYS_mmap, 0, 1, 0, MAP_PRIVATE | libc::MAP_ANONYMOUS, -1).unwrap();
     report.fact(
         "no protection key",
-        super::works(call!(SYS_pkey_mprotect, page, 1, libc::PROT_READ, -1), |it| it == 0),
+        super::works(call!(SYS_pkey_mprotect, page, 1, PROT_READ, -1), |it| it == 0),
     );
-    report.fact("an unknown protection key", call!(SYS_pkey_mprotect, page, 1, libc::PROT_READ, 9).is_err());
+    report.fact("an unknown protection key", call!(SYS_pkey_mprotect, page, 1, PROT_READ, 9).is_err());
 }
 
 /// A database that gets such a mapping, or finds its log on the device of `/dev/shm`, skips its syncs.

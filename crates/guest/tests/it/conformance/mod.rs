@@ -13,6 +13,7 @@ mod options;
 mod ports;
 mod privileges;
 mod processes;
+mod rings;
 mod signals;
 mod sockets;
 mod tmpfs;
@@ -143,7 +144,7 @@ const MARK: &str = "= ";
 fn each_call_of_the_table_is_compared_with_linux() {
     /// These do not return, so they have no line. Each test ends its threads and processes by them.
     const WITHOUT_LINE: [&str; 2] = ["exit", "exit_group"];
-    const MODULES: [&[Part]; 16] = [
+    const MODULES: [&[Part]; 17] = [
         attributes::PARTS,
         children::PARTS,
         options::PARTS,
@@ -152,6 +153,7 @@ fn each_call_of_the_table_is_compared_with_linux() {
         io::PARTS,
         mappings::PARTS,
         ports::PARTS,
+rings::PARTS,
         sockets::PARTS,
         processes::PARTS,
         signals::PARTS,
@@ -163,7 +165,7 @@ fn each_call_of_the_table_is_compared_with_linux() {
     ];
     child::enter(|| MODULES.concat().into_iter().for_each(run_on_node));
     require!(crate::node::support());
-    let (result, lines) = run(1, itself().strace());
+    let (result, lines) = run(1, itself().io_uring().strace());
     result.unwrap();
     let made: BTreeSet<&str> =
         lines.iter().filter_map(|line| Some(line.split_once("] ")?.1.split_once('(')?.0)).collect();

@@ -1,7 +1,7 @@
 //! The types of the arguments of system calls, and the program's memory that they point to.
 //!
-//! A pointer comes only from a register of a call, or from a structure that such a pointer leads to. The program has
-//! guaranteed that it is valid for that call. A bad pointer of an executable gets `EFAULT`. So does a null pointer of a
+//! A pointer comes only from a register of a call, from an entry of a ring, or from a structure that such a pointer leads to.
+//! The program has guaranteed that it is valid for that call. A bad pointer of an executable gets `EFAULT`. So does a null pointer of a
 //! function, and another bad one ends it with SIGSEGV.
 //!
 //! Other threads run while a call waits, and may change or unmap the memory. So a reference to it lives only in a
@@ -13,7 +13,7 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use crate::linux::kernel::FileId;
+use crate::linux::kernel::{FileId, Kernel};
 use crate::linux::process;
 use crate::linux::sys::machine::{memory, personality};
 use crate::linux::wire::Errno;
@@ -38,15 +38,32 @@ macro_rules! integers {
 }
 integers!(i32, u32, i64, u64, usize);
 
-/// A descriptor.
+/// The file of a call.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Fd(pub(crate) i32);
+pub(crate) enum Fd {
+    /// A descriptor of the running process.
+    Number(i32),
+    /// A file that an operation of a ring keeps open. It need not have a descriptor.
+    Held(FileId),
+}
 
 impl Fd {
-    pub(crate) const CWD: Self = Self(libc::AT_FDCWD);
+    pub(crate) const CWD: Self = Self::Number(libc::AT_FDCWD);
 
     pub(crate) fn file(self) -> Result<FileId, Errno> {
-        process::with_kernel(|kernel| kernel.file(self.0))
+        process::with_kernel(|kernel| self.file_in(kernel))
+    }
+
+    pub(crate) fn file_in(self, kernel: &Kernel) -> Result<FileId, Errno> {
+        match self {
+            Self::Number(number) => kernel.file(number),
+            Self::Held(file) => Ok(file),
+        }
+    }
+
+    /// For the calls that are about the descriptor itself.
+    pub(crate) fn number(self) -> Result<i32, Errno> {
+        if let Self::Number(number) = self { Ok(number) } else { Err(libc::EBADF) }
     }
 
     /// `None` for a file without a name, such as a socket.
@@ -96,7 +113,6 @@ macro_rules! plain {
 }
 plain!(u8, i32, u32, i64, u64, libc::timespec, libc::timeval, libc::flock, libc::pollfd, libc::epoll_event);
 plain!(
-    Text,
     libc::shmid_ds,
     libc::stat,
     libc::statx,
@@ -389,18 +405,29 @@ impl Buffers for [IoVec] {
 
 /// A text that ends at a zero byte, such as a path.
 #[derive(Clone, Copy)]
-#[repr(transparent)]
-pub(crate) struct Text(pub(crate) Ptr<u8>);
+pub(crate) enum Text<'a> {
+    Program(Ptr<u8>),
+    /// A copy that a ring has made at submission, without the zero byte.
+    Kernel(&'a [u8]),
+}
 
-impl Text {
+impl Text<'_> {
+    pub(crate) fn is_null(self) -> bool {
+        matches!(self, Self::Program(Ptr(0, _)))
+    }
+
     pub(crate) fn read(self) -> Result<Vec<u8>, Errno> {
-        let start = self.0.raw(1, libc::PROT_READ)?;
-        let readable = memory::accessible(self.0.0, TEXT_BYTES_MAX, libc::PROT_READ);
+        let pointer = match self {
+            Self::Program(pointer) => pointer,
+            Self::Kernel(bytes) => return Ok(bytes.to_vec()),
+        };
+        let start = pointer.raw(1, libc::PROT_READ)?;
+        let readable = memory::accessible(pointer.0, TEXT_BYTES_MAX, libc::PROT_READ);
         // SAFETY: see the module's documentation.
         match unsafe { libc::strnlen(start.cast(), readable) } {
             TEXT_BYTES_MAX => Err(libc::ENAMETOOLONG),
             length if length == readable => Err(libc::EFAULT),
-            length => self.0.with_bytes(length, |bytes| Ok(bytes.to_vec())),
+            length => pointer.with_bytes(length, |bytes| Ok(bytes.to_vec())),
         }
     }
 }
@@ -422,15 +449,18 @@ macro_rules! wrappers {
     )*};
 }
 wrappers! {
-    [] Fd: |value| Self(value as i32), |own, f| match own.path() {
-        _ if own == Self::CWD => f.write_str("AT_FDCWD"),
-        Some(path) => write!(f, "{}</{}>", own.0, path.strip_prefix(b"/").unwrap_or(&path).escape_ascii()),
-        None => own.0.fmt(f),
+    [] Fd: |value| Self::Number(value as i32), |own, f| {
+        match own {
+            Self::CWD => f.write_str("AT_FDCWD"),
+            Self::Number(number) => number.fmt(f),
+            Self::Held(file) => file.fmt(f),
+        }?;
+        own.path().map_or(Ok(()), |path| write!(f, "</{}>", path.strip_prefix(b"/").unwrap_or(&path).escape_ascii()))
     };
     [] Flags: |value| Self(value as i32), |own, f| write!(f, "{:#x}", own.0);
     [] Mode: |value| Self(value as u32), |own, f| write!(f, "0{:o}", own.0);
     [T] Ptr<T>: |value| Self(value, PhantomData), |own, f| f.write_str(if own.0 == 0 { "NULL" } else { "&_" });
-    [] Text: |value| Self(Ptr(value, PhantomData)), |own, f| match own.read() {
+    [] Text<'_>: |value| Self::Program(Ptr(value, PhantomData)), |own, f| match own.read() {
         Ok(text) => write!(f, "\"{}\"", text.escape_ascii()),
         Err(_) => f.write_str("NULL"),
     };

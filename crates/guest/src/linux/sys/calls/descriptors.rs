@@ -15,10 +15,10 @@ use crate::linux::wire::Errno;
 pub(super) fn close(fd: Fd) -> Result<(), Errno> {
     let file = fd.file()?;
     let Some(linger) = with_files(|files| files.linger(file)) else {
-        return with_kernel(|kernel| kernel.close(fd.0));
+        return with_kernel(|kernel| kernel.close(fd.number()?));
     };
     holding(file, || {
-        let now = with_kernel(|kernel| kernel.close(fd.0).map(|()| kernel.clocks().monotonic))?;
+        let now = with_kernel(|kernel| kernel.close(fd.number()?).map(|()| kernel.clocks().monotonic))?;
         // As on Linux, the call succeeds also if bytes are still unsent after this time.
         let _drained = until_ready(&[(file, ready::OUT)], Some(now + linger), OnSignal::Fails, |kernel| {
             kernel.node.files.drain(file)
@@ -48,11 +48,11 @@ pub(super) fn close_range(first: u32, last: u32, flags: Flags) -> Result<(), Err
 }
 
 pub(super) fn dup(fd: Fd) -> Result<i32, Errno> {
-    with_kernel(|kernel| kernel.duplicate(fd.0, 0, false))
+    with_kernel(|kernel| kernel.duplicate(fd.number()?, 0, false))
 }
 
 pub(super) fn dup2(fd: Fd, target: Fd) -> Result<i32, Errno> {
-    with_kernel(|kernel| kernel.duplicate_to(fd.0, target.0, false))
+    with_kernel(|kernel| kernel.duplicate_to(fd.number()?, target.number()?, false))
 }
 
 pub(super) fn dup3(fd: Fd, target: Fd, flags: Flags) -> Result<i32, Errno> {
@@ -60,7 +60,7 @@ pub(super) fn dup3(fd: Fd, target: Fd, flags: Flags) -> Result<i32, Errno> {
     if fd == target {
         return Err(libc::EINVAL);
     }
-    with_kernel(|kernel| kernel.duplicate_to(fd.0, target.0, closes_on_exec))
+    with_kernel(|kernel| kernel.duplicate_to(fd.number()?, target.number()?, closes_on_exec))
 }
 
 pub(super) fn fcntl(fd: Fd, command: i32, argument: Ptr<libc::flock>) -> Result<i32, Errno> {
@@ -68,16 +68,16 @@ pub(super) fn fcntl(fd: Fd, command: i32, argument: Ptr<libc::flock>) -> Result<
     let (file, number) = (fd.file()?, argument.address() as i32);
     match command {
         libc::F_GETFD => {
-            with_kernel(|kernel| Ok(kernel.process.descriptors.get(fd.0)?.closes_on_exec.into()))
+            with_kernel(|kernel| Ok(kernel.process.descriptors.get(fd.number()?)?.closes_on_exec.into()))
         }
         libc::F_SETFD => with_kernel(|kernel| {
-            kernel.process.descriptors.get_mut(fd.0)?.closes_on_exec = number & libc::FD_CLOEXEC != 0;
+            kernel.process.descriptors.get_mut(fd.number()?)?.closes_on_exec = number & libc::FD_CLOEXEC != 0;
             Ok(0)
         }),
         libc::F_GETFL => Ok(with_files(|files| files.status_flags(file))),
         libc::F_SETFL => Ok(set_status_flags(file, Flags(number))),
         libc::F_DUPFD | libc::F_DUPFD_CLOEXEC => {
-            with_kernel(|kernel| kernel.duplicate(fd.0, number, command == libc::F_DUPFD_CLOEXEC))
+            with_kernel(|kernel| kernel.duplicate(fd.number()?, number, command == libc::F_DUPFD_CLOEXEC))
         }
         libc::F_GETPIPE_SZ => with_files(|files| files.pipe_capacity(file)).map(int),
         libc::F_SETPIPE_SZ => {
@@ -113,7 +113,7 @@ pub(super) fn ioctl(fd: Fd, request: Flags, value: Ptr<i32>) -> Result<(), Errno
         }
         libc::FIONREAD => value.write(int(with_files(|files| files.available(file))?)),
         request @ (libc::FIOCLEX | libc::FIONCLEX) => with_kernel(|kernel| {
-            kernel.process.descriptors.get_mut(fd.0)?.closes_on_exec = request == libc::FIOCLEX;
+            kernel.process.descriptors.get_mut(fd.number()?)?.closes_on_exec = request == libc::FIOCLEX;
             Ok(())
         }),
         request @ libc::SIOCGIFNAME..=libc::SIOCGIFMAP => {

@@ -75,8 +75,12 @@ pub(super) fn epoll_ctl(
     } else {
         event.read().map(|event| (event.events, event.u64))?
     };
+control_epoll(epoll, operation, fd, interest)
+}
+
+pub(super) fn control_epoll(epoll: Fd, operation: i32, fd: Fd, interest: (u32, u64)) -> Result<(), Errno> {
     let (epoll, file) = (epoll.file()?, fd.file()?);
-    with_files(|files| files.control_epoll(epoll, operation, (file, fd.0), interest))
+    with_files(|files| files.control_epoll(epoll, operation, (file, fd.number()?), interest))
 }
 
 pub(super) fn epoll_wait(

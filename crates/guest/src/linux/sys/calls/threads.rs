@@ -97,7 +97,7 @@ fn control(option: i32, name: Ptr<u8>) -> Result<(), Errno> {
     const PR_GET_AUXV: i32 = 0x4155_5856;
     match option {
         libc::PR_SET_NAME => {
-            let name = String::from_utf8_lossy(&Text(name).read()?).into_owned();
+            let name = String::from_utf8_lossy(&Text::Program(name).read()?).into_owned();
             with_thread(0, |thread| thread.name = name)
         }
         libc::PR_GET_NAME => {

@@ -15,21 +15,21 @@ use crate::linux::wire::{
     Attributes, DiskReply, DiskRequest, Errno, FileRequest, FileType, Mount, Owner, Stat,
 };
 
-pub(crate) fn stat(path: Text, status: Ptr<libc::stat>) -> Result<(), Errno> {
+pub(crate) fn stat(path: Text<'_>, status: Ptr<libc::stat>) -> Result<(), Errno> {
     newfstatat(Fd::CWD, path, status, Flags::default())
 }
 
-pub(crate) fn lstat(path: Text, status: Ptr<libc::stat>) -> Result<(), Errno> {
+pub(crate) fn lstat(path: Text<'_>, status: Ptr<libc::stat>) -> Result<(), Errno> {
     newfstatat(Fd::CWD, path, status, Flags(libc::AT_SYMLINK_NOFOLLOW))
 }
 
 pub(crate) fn fstat(fd: Fd, status: Ptr<libc::stat>) -> Result<(), Errno> {
-    newfstatat(fd, Text(Ptr::NULL), status, Flags(libc::AT_EMPTY_PATH))
+    newfstatat(fd, Text::Program(Ptr::NULL), status, Flags(libc::AT_EMPTY_PATH))
 }
 
 pub(crate) fn newfstatat(
     directory: Fd,
-    path: Text,
+    path: Text<'_>,
     status: Ptr<libc::stat>,
     flags: Flags,
 ) -> Result<(), Errno> {
@@ -49,7 +49,7 @@ pub(crate) fn newfstatat(
 
 pub(crate) fn statx(
     directory: Fd,
-    path: Text,
+    path: Text<'_>,
     flags: Flags,
     _mask: Flags,
     status: Ptr<libc::statx>,
@@ -74,7 +74,7 @@ pub(crate) fn statx(
     status.write(fields)
 }
 
-pub(crate) fn statfs(path: Text, status: Ptr<[u64; 15]>) -> Result<(), Errno> {
+pub(crate) fn statfs(path: Text<'_>, status: Ptr<[u64; 15]>) -> Result<(), Errno> {
     let (_, path) = Path::at(Fd::CWD, path)?.stat(Follow::Yes)?;
     let mut fields = file_system()?;
     if path.absolute().starts_with(b"/sys/fs/cgroup") {
@@ -87,15 +87,15 @@ pub(crate) fn fstatfs(fd: Fd, status: Ptr<[u64; 15]>) -> Result<(), Errno> {
     fd.file().and_then(|_| status.write(file_system()?))
 }
 
-pub(crate) fn access(path: Text, wanted: Mode) -> Result<(), Errno> {
+pub(crate) fn access(path: Text<'_>, wanted: Mode) -> Result<(), Errno> {
     faccessat(Fd::CWD, path, wanted)
 }
 
-pub(crate) fn faccessat(directory: Fd, path: Text, wanted: Mode) -> Result<(), Errno> {
+pub(crate) fn faccessat(directory: Fd, path: Text<'_>, wanted: Mode) -> Result<(), Errno> {
     faccessat2(directory, path, wanted, Flags::default())
 }
 
-pub(crate) fn faccessat2(directory: Fd, path: Text, wanted: Mode, flags: Flags) -> Result<(), Errno> {
+pub(crate) fn faccessat2(directory: Fd, path: Text<'_>, wanted: Mode, flags: Flags) -> Result<(), Errno> {
     if wanted.0 > 0o7 {
         return Err(libc::EINVAL);
     }
@@ -113,7 +113,7 @@ pub(crate) fn faccessat2(directory: Fd, path: Text, wanted: Mode, flags: Flags) 
     })
 }
 
-pub(crate) fn chmod(path: Text, mode: Mode) -> Result<(), Errno> {
+pub(crate) fn chmod(path: Text<'_>, mode: Mode) -> Result<(), Errno> {
     fchmodat(Fd::CWD, path, mode)
 }
 
@@ -121,11 +121,11 @@ pub(crate) fn fchmod(fd: Fd, mode: Mode) -> Result<(), Errno> {
     Subject::Open(fd.file()?).change_mode(mode)
 }
 
-pub(crate) fn fchmodat(directory: Fd, path: Text, mode: Mode) -> Result<(), Errno> {
+pub(crate) fn fchmodat(directory: Fd, path: Text<'_>, mode: Mode) -> Result<(), Errno> {
     Subject::new(directory, path, Flags::default())?.change_mode(mode)
 }
 
-pub(crate) fn fchmodat2(directory: Fd, path: Text, mode: Mode, flags: Flags) -> Result<(), Errno> {
+pub(crate) fn fchmodat2(directory: Fd, path: Text<'_>, mode: Mode, flags: Flags) -> Result<(), Errno> {
     let subject =
         Subject::new(directory, path, flags.only(libc::AT_SYMLINK_NOFOLLOW | libc::AT_EMPTY_PATH)?)?;
     if subject.stat()?.file_type == FileType::Symlink {
@@ -135,32 +135,38 @@ pub(crate) fn fchmodat2(directory: Fd, path: Text, mode: Mode, flags: Flags) -> 
     }
 }
 
-pub(crate) fn setxattr(_path: Text, name: Text) -> Result<(), Errno> {
+pub(crate) fn setxattr(_path: Text<'_>, name: Text<'_>) -> Result<(), Errno> {
     refuse_attribute(name)
 }
 
-pub(crate) fn lsetxattr(_path: Text, name: Text) -> Result<(), Errno> {
+pub(crate) fn lsetxattr(_path: Text<'_>, name: Text<'_>) -> Result<(), Errno> {
     refuse_attribute(name)
 }
 
-pub(crate) fn fsetxattr(_fd: Fd, name: Text) -> Result<(), Errno> {
+pub(crate) fn fsetxattr(_fd: Fd, name: Text<'_>) -> Result<(), Errno> {
     refuse_attribute(name)
 }
 
-pub(crate) fn chown(path: Text, user: u32, group: u32) -> Result<(), Errno> {
+pub(crate) fn chown(path: Text<'_>, user: u32, group: u32) -> Result<(), Errno> {
     fchownat(Fd::CWD, path, user, group, Flags::default())
 }
 
-pub(crate) fn lchown(path: Text, user: u32, group: u32) -> Result<(), Errno> {
+pub(crate) fn lchown(path: Text<'_>, user: u32, group: u32) -> Result<(), Errno> {
     fchownat(Fd::CWD, path, user, group, Flags(libc::AT_SYMLINK_NOFOLLOW))
 }
 
 pub(crate) fn fchown(fd: Fd, user: u32, group: u32) -> Result<(), Errno> {
-    fchownat(fd, Text(Ptr::NULL), user, group, Flags(libc::AT_EMPTY_PATH))
+    fchownat(fd, Text::Program(Ptr::NULL), user, group, Flags(libc::AT_EMPTY_PATH))
 }
 
 /// Only root may give a file away. Its owner may choose among its own groups.
-pub(crate) fn fchownat(directory: Fd, path: Text, user: u32, group: u32, flags: Flags) -> Result<(), Errno> {
+pub(crate) fn fchownat(
+    directory: Fd,
+    path: Text<'_>,
+    user: u32,
+    group: u32,
+    flags: Flags,
+) -> Result<(), Errno> {
     let subject = Subject::new(directory, path, flags)?;
     let stat = subject.stat()?;
     let (old, own) = (owner(stat), with_kernel(|kernel| kernel.process.credentials.clone()));
@@ -183,7 +189,7 @@ pub(crate) fn fchownat(directory: Fd, path: Text, user: u32, group: u32, flags: 
 /// `times` leads to the time of the last access, and then to that of the last change.
 pub(crate) fn utimensat(
     directory: Fd,
-    path: Text,
+    path: Text<'_>,
     times: Ptr<libc::timespec>,
     flags: Flags,
 ) -> Result<(), Errno> {
@@ -197,16 +203,16 @@ pub(crate) fn utimensat(
     change_times(directory, path, flags, attributes)
 }
 
-pub(crate) fn utime(path: Text, seconds: Ptr<[u64; 2]>) -> Result<(), Errno> {
+pub(crate) fn utime(path: Text<'_>, seconds: Ptr<[u64; 2]>) -> Result<(), Errno> {
     let times = seconds.read_optional()?.map(|seconds| seconds.map(Duration::from_secs));
     change_times(Fd::CWD, path, Flags::default(), times_or_now(times))
 }
 
-pub(crate) fn utimes(path: Text, times: Ptr<libc::timeval>) -> Result<(), Errno> {
+pub(crate) fn utimes(path: Text<'_>, times: Ptr<libc::timeval>) -> Result<(), Errno> {
     futimesat(Fd::CWD, path, times)
 }
 
-pub(crate) fn futimesat(directory: Fd, path: Text, times: Ptr<libc::timeval>) -> Result<(), Errno> {
+pub(crate) fn futimesat(directory: Fd, path: Text<'_>, times: Ptr<libc::timeval>) -> Result<(), Errno> {
     let times =
         if times.optional().is_some() { Some([times.micros()?, times.at(1).micros()?]) } else { None };
     change_times(directory, path, Flags::default(), times_or_now(times))
@@ -218,12 +224,9 @@ fn times_or_now(times: Option<[Duration; 2]>) -> Attributes {
 }
 
 /// Without a path, `directory` is the file itself.
-fn change_times(directory: Fd, path: Text, flags: Flags, attributes: Attributes) -> Result<(), Errno> {
-    let subject = if path.0.optional().is_some() {
-        Subject::new(directory, path, flags)?
-    } else {
-        Subject::Open(directory.file()?)
-    };
+fn change_times(directory: Fd, path: Text<'_>, flags: Flags, attributes: Attributes) -> Result<(), Errno> {
+    let subject =
+        if path.is_null() { Subject::Open(directory.file()?) } else { Subject::new(directory, path, flags)? };
     let now = Some(with_kernel(|kernel| kernel.clocks()).wall);
     if let Some(stat) = subject.foreign_stat()? {
         // Each writer may set both times to the present.
@@ -247,7 +250,7 @@ enum Subject {
 }
 
 impl Subject {
-    fn new(directory: Fd, path: Text, flags: Flags) -> Result<Self, Errno> {
+    fn new(directory: Fd, path: Text<'_>, flags: Flags) -> Result<Self, Errno> {
         let follow = Follow::unless(flags.has(libc::AT_SYMLINK_NOFOLLOW));
         if !flags.has(libc::AT_EMPTY_PATH) || path.read().is_ok_and(|path| !path.is_empty()) {
             Ok(Self::Path(Path::at(directory, path)?, follow))
@@ -350,7 +353,7 @@ fn file_system() -> Result<[u64; 15], Errno> {
 }
 
 /// A program that cannot set an ACL sets the mode instead, with the same effect.
-fn refuse_attribute(name: Text) -> Result<(), Errno> {
+fn refuse_attribute(name: Text<'_>) -> Result<(), Errno> {
     let is_acl = name.read()?.starts_with(b"system.posix_acl_");
     Err(if is_acl { libc::EOPNOTSUPP } else { refused("setxattr", libc::EOPNOTSUPP) })
 }

@@ -11,19 +11,19 @@ use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
 use crate::linux::sys::calls::waiting::holding;
 use crate::linux::wire::{DiskRequest, Errno, FileType, NewEntry, Stat};
 
-pub(crate) fn mkdir(path: Text, mode: Mode) -> Result<(), Errno> {
+pub(crate) fn mkdir(path: Text<'_>, mode: Mode) -> Result<(), Errno> {
     mkdirat(Fd::CWD, path, mode)
 }
 
-pub(crate) fn mkdirat(directory: Fd, path: Text, mode: Mode) -> Result<(), Errno> {
+pub(crate) fn mkdirat(directory: Fd, path: Text<'_>, mode: Mode) -> Result<(), Errno> {
     create(&Path::at(directory, path)?, &NewEntry::Directory { mode: masked(mode) })
 }
 
-pub(crate) fn mknod(path: Text, mode: Mode) -> Result<(), Errno> {
+pub(crate) fn mknod(path: Text<'_>, mode: Mode) -> Result<(), Errno> {
     mknodat(Fd::CWD, path, mode)
 }
 
-pub(crate) fn mknodat(directory: Fd, path: Text, mode: Mode) -> Result<(), Errno> {
+pub(crate) fn mknodat(directory: Fd, path: Text<'_>, mode: Mode) -> Result<(), Errno> {
     let path = Path::at(directory, path)?;
     match mode.0 & libc::S_IFMT {
         libc::S_IFIFO => create(&path, &NewEntry::Fifo { mode: masked(mode) }),
@@ -37,11 +37,11 @@ pub(crate) fn mknodat(directory: Fd, path: Text, mode: Mode) -> Result<(), Errno
     }
 }
 
-pub(crate) fn link(original: Text, path: Text) -> Result<(), Errno> {
+pub(crate) fn link(original: Text<'_>, path: Text<'_>) -> Result<(), Errno> {
     linkat(Fd::CWD, original, Fd::CWD, path, Flags::default())
 }
 
-pub(crate) fn linkat(from: Fd, original: Text, directory: Fd, path: Text, flags: Flags) -> Result<(), Errno> {
+pub(crate) fn linkat(from: Fd, original: Text<'_>, directory: Fd, path: Text<'_>, flags: Flags) -> Result<(), Errno> {
     let follows = flags.only(libc::AT_SYMLINK_FOLLOW | libc::AT_EMPTY_PATH)?.has(libc::AT_SYMLINK_FOLLOW);
     let original = original.read()?;
     if original.is_empty() && flags.has(libc::AT_EMPTY_PATH) {
@@ -87,22 +87,22 @@ fn link_open_file(file: FileId, path: &Path) -> Result<(), Errno> {
     with_files(|files| files.named(file).map(|file| file.flags &= !open::UNNAMED))
 }
 
-pub(crate) fn symlink(target: Text, path: Text) -> Result<(), Errno> {
+pub(crate) fn symlink(target: Text<'_>, path: Text<'_>) -> Result<(), Errno> {
     symlinkat(target, Fd::CWD, path)
 }
 
-pub(crate) fn symlinkat(target: Text, directory: Fd, path: Text) -> Result<(), Errno> {
+pub(crate) fn symlinkat(target: Text<'_>, directory: Fd, path: Text<'_>) -> Result<(), Errno> {
     let target = Some(target.read()?).filter(|target| !target.is_empty()).ok_or(libc::ENOENT)?;
     create(&Path::at(directory, path)?, &NewEntry::Symlink { target })
 }
 
-pub(crate) fn readlink(path: Text, buffer: Ptr<u8>, capacity: usize) -> Result<usize, Errno> {
+pub(crate) fn readlink(path: Text<'_>, buffer: Ptr<u8>, capacity: usize) -> Result<usize, Errno> {
     readlinkat(Fd::CWD, path, buffer, capacity)
 }
 
 pub(crate) fn readlinkat(
     directory: Fd,
-    path: Text,
+    path: Text<'_>,
     buffer: Ptr<u8>,
     capacity: usize,
 ) -> Result<usize, Errno> {
@@ -110,15 +110,15 @@ pub(crate) fn readlinkat(
     buffer.write_bytes(&path.resolve(Follow::unless(!path.names_directory()), Resolved::read_link)?, capacity)
 }
 
-pub(crate) fn unlink(path: Text) -> Result<(), Errno> {
+pub(crate) fn unlink(path: Text<'_>) -> Result<(), Errno> {
     unlinkat(Fd::CWD, path, Flags::default())
 }
 
-pub(crate) fn rmdir(path: Text) -> Result<(), Errno> {
+pub(crate) fn rmdir(path: Text<'_>) -> Result<(), Errno> {
     unlinkat(Fd::CWD, path, Flags(libc::AT_REMOVEDIR))
 }
 
-pub(crate) fn unlinkat(directory: Fd, path: Text, flags: Flags) -> Result<(), Errno> {
+pub(crate) fn unlinkat(directory: Fd, path: Text<'_>, flags: Flags) -> Result<(), Errno> {
     let is_directory = flags.only(libc::AT_REMOVEDIR)?.has(libc::AT_REMOVEDIR);
     let path = Path::at(directory, path)?;
     match path.text.rsplit(|byte| *byte == b'/').find(|name| !name.is_empty()) {
@@ -147,19 +147,19 @@ pub(crate) fn unlinkat(directory: Fd, path: Text, flags: Flags) -> Result<(), Er
     })
 }
 
-pub(crate) fn rename(from: Text, to: Text) -> Result<(), Errno> {
+pub(crate) fn rename(from: Text<'_>, to: Text<'_>) -> Result<(), Errno> {
     renameat(Fd::CWD, from, Fd::CWD, to)
 }
 
-pub(crate) fn renameat(from_directory: Fd, from: Text, to_directory: Fd, to: Text) -> Result<(), Errno> {
+pub(crate) fn renameat(from_directory: Fd, from: Text<'_>, to_directory: Fd, to: Text<'_>) -> Result<(), Errno> {
     renameat2(from_directory, from, to_directory, to, Flags::default())
 }
 
 pub(crate) fn renameat2(
     from_directory: Fd,
-    from: Text,
+    from: Text<'_>,
     to_directory: Fd,
-    to: Text,
+    to: Text<'_>,
     flags: Flags,
 ) -> Result<(), Errno> {
     let (replaces, exchanges) = match flags.0.cast_unsigned() {

@@ -19,15 +19,15 @@ use crate::linux::wire::{
     inode_by_name,
 };
 
-pub(crate) fn open(path: Text, flags: Flags, mode: Mode) -> Result<i32, Errno> {
+pub(crate) fn open(path: Text<'_>, flags: Flags, mode: Mode) -> Result<i32, Errno> {
     openat(Fd::CWD, path, flags, mode)
 }
 
-pub(crate) fn creat(path: Text, mode: Mode) -> Result<i32, Errno> {
+pub(crate) fn creat(path: Text<'_>, mode: Mode) -> Result<i32, Errno> {
     open(path, Flags(libc::O_CREAT | libc::O_WRONLY | libc::O_TRUNC), mode)
 }
 
-pub(crate) fn openat(directory: Fd, path: Text, flags: Flags, mode: Mode) -> Result<i32, Errno> {
+pub(crate) fn openat(directory: Fd, path: Text<'_>, flags: Flags, mode: Mode) -> Result<i32, Errno> {
     let path = Path::at(directory, path)?;
     with_kernel(|kernel| kernel.process.descriptors.check_capacity(1))?;
     let file = super::capture::open(&path, flags, mode).inspect_err(|errno| report_failure(&path, *errno))?;
@@ -77,12 +77,12 @@ pub(crate) fn getcwd(buffer: Ptr<u8>, capacity: usize) -> Result<usize, Errno> {
     if capacity < path.len() { Err(libc::ERANGE) } else { buffer.write_bytes(&path, capacity) }
 }
 
-pub(crate) fn chdir(path: Text) -> Result<(), Errno> {
+pub(crate) fn chdir(path: Text<'_>) -> Result<(), Errno> {
     let (stat, path) = Path::at(Fd::CWD, path)?.stat(Follow::Yes)?;
     enter(stat, path.path)
 }
 
-pub(crate) fn chroot(path: Text) -> Result<(), Errno> {
+pub(crate) fn chroot(path: Text<'_>) -> Result<(), Errno> {
     let (stat, path) = Path::at(Fd::CWD, path)?.stat(Follow::Yes)?;
     check_search(stat)?;
     with_kernel(|kernel| {

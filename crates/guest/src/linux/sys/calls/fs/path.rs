@@ -55,7 +55,7 @@ impl Follow {
 }
 
 impl Path {
-    pub(crate) fn at(directory: Fd, text: Text) -> Result<Self, Errno> {
+    pub(crate) fn at(directory: Fd, text: Text<'_>) -> Result<Self, Errno> {
         Self::new(directory, text.read()?)
     }
 
@@ -71,7 +71,7 @@ impl Path {
         let (start, is_removed) = with_kernel(|kernel| match directory {
             _ if text[0] == b'/' => Ok((root.clone(), false)),
             Fd::CWD => Ok((kernel.process.directory.clone(), kernel.process.is_directory_removed)),
-            Fd(number) => match kernel.node.files.named(kernel.file(number)?) {
+            _ => match kernel.node.files.named(directory.file_in(kernel)?) {
                 Ok(file) if file.stat.file_type == FileType::Directory => {
                     Ok((file.path.clone(), file.is_removed_directory()))
                 }

@@ -22,7 +22,7 @@ pub(crate) fn answer(number: i64, registers: &[u64; 6]) -> Option<Result<i64, Er
         _ if !is_present() => None,
         MESSAGE_CALL => Some(send_message(Ptr::checked(registers[0]), registers[1] as usize)),
         RANDOM_CALL => Some(Ok(process::draw_random().cast_signed())),
-        STOP_FAULTS_CALL => Some(Ok(stop_faults(Text(Ptr::checked(registers[0]))))),
+        STOP_FAULTS_CALL => Some(Ok(stop_faults(Text::Program(Ptr::checked(registers[0]))))),
         _ => None,
     }
 }
@@ -59,7 +59,7 @@ fn send_message(text: Ptr<u8>, length: usize) -> Result<i64, Errno> {
 }
 
 /// Returns the exit code of the program.
-fn stop_faults(argument: Text) -> i64 {
+fn stop_faults(argument: Text<'_>) -> i64 {
     let text = argument.read().ok().and_then(|bytes| String::from_utf8(bytes).ok());
     let Some(time) = text.and_then(|text| Duration::try_from_secs_f64(text.trim().parse().ok()?).ok()) else {
         process::write(

@@ -11,7 +11,7 @@ use crate::linux::sys::calls::arguments::{Flags, Text};
 use crate::linux::sys::calls::{errno, install};
 use crate::linux::wire::{Errno, FileType, Mount, Stat};
 
-pub(crate) fn memfd_create(name: Text, flags: Flags) -> Result<i32, Errno> {
+pub(crate) fn memfd_create(name: Text<'_>, flags: Flags) -> Result<i32, Errno> {
     // The node's Linux cannot seal a file.
     let closes_on_exec = flags.only(libc::MFD_CLOEXEC.cast_signed())?.has(!0);
     let (path, memory) = ([b"/memfd:", &name.read()?[..]].concat(), create_memory_file(0o777)?);

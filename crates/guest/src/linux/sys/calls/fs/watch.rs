@@ -15,7 +15,7 @@ pub(crate) fn inotify_init1(flags: Flags) -> Result<i32, Errno> {
     install(flags.only(COMMON_FLAGS)?, Files::open_inotify)
 }
 
-pub(crate) fn inotify_add_watch(fd: Fd, path: Text, mask: Flags) -> Result<i32, Errno> {
+pub(crate) fn inotify_add_watch(fd: Fd, path: Text<'_>, mask: Flags) -> Result<i32, Errno> {
     let mask = mask.0.cast_unsigned();
     if mask & libc::IN_ALL_EVENTS == 0 {
         return Err(libc::EINVAL);
@@ -25,7 +25,7 @@ pub(crate) fn inotify_add_watch(fd: Fd, path: Text, mask: Flags) -> Result<i32, 
         return Err(libc::ENOTDIR);
     }
     with_kernel(|kernel| {
-        kernel.file(fd.0).and_then(|file| kernel.node.files.add_watch(file, path.path, stat.inode, mask))
+        fd.file_in(kernel).and_then(|file| kernel.node.files.add_watch(file, path.path, stat.inode, mask))
     })
 }
 

@@ -37,8 +37,13 @@ pub(super) fn preadv2(
     _high_offset: i64,
     flags: Flags,
 ) -> Result<usize, Errno> {
-    flags.only(libc::RWF_HIPRI).map_err(|_| libc::EOPNOTSUPP)?;
-    read_into(fd, &vector.read_vector(count)?, (offset != -1).then_some(offset))
+read_with_flags(fd, &vector.read_vector(count)?, offset, flags)
+}
+
+/// The offset -1 is the position of the file. The flags for writes have no effect.
+pub(super) fn read_with_flags(fd: Fd, buffers: &[IoVec], offset: i64, flags: Flags) -> Result<usize, Errno> {
+    flags.only(TRANSFER_FLAGS).map_err(|_| libc::EOPNOTSUPP)?;
+    read_into(fd, buffers, (offset != -1).then_some(offset))
 }
 
 pub(super) fn write(fd: Fd, buffer: Ptr<u8>, length: usize) -> Result<usize, Errno> {
@@ -65,11 +70,15 @@ pub(super) fn pwritev2(
     _high_offset: i64,
     flags: Flags,
 ) -> Result<usize, Errno> {
-    const SYNC: i32 = libc::RWF_DSYNC | libc::RWF_SYNC;
-    flags.only(libc::RWF_HIPRI | libc::RWF_APPEND | SYNC).map_err(|_| libc::EOPNOTSUPP)?;
+write_with_flags(fd, &vector.read_vector(count)?, offset, flags)
+}
+
+/// The offset -1 is the position of the file.
+pub(super) fn write_with_flags(fd: Fd, buffers: &[IoVec], offset: i64, flags: Flags) -> Result<usize, Errno> {
+    flags.only(TRANSFER_FLAGS).map_err(|_| libc::EOPNOTSUPP)?;
     let status = [(libc::RWF_APPEND, libc::O_APPEND), (SYNC, libc::O_DSYNC)];
     let status = status.into_iter().filter(|(flag, _)| flags.has(*flag)).map(|(_, status)| status).sum();
-    write_from(fd, Data::Program(&vector.read_vector(count)?), (offset != -1).then_some(offset), status)
+    write_from(fd, Data::Program(buffers), (offset != -1).then_some(offset), status)
 }
 
 pub(super) fn lseek(fd: Fd, distance: i64, whence: i32) -> Result<u64, Errno> {
@@ -92,7 +101,7 @@ enum Class {
 /// The file of a descriptor, which must be able to have this offset.
 fn classify(fd: Fd, offset: Option<i64>) -> Result<(FileId, Class), Errno> {
     let (file, class) = with_kernel(|kernel| {
-        let (file, files) = (kernel.file(fd.0)?, &mut kernel.node.files);
+        let (file, files) = (fd.file_in(kernel)?, &mut kernel.node.files);
         let other = files.signal_set(file).map_or(Class::Stream, |set| Class::Signals(*set));
         let other = if files.named(file).is_ok() { Class::Named } else { other };
         Ok::<_, Errno>((file, files.device(file).map_or(other, Class::Device)))
@@ -153,3 +162,6 @@ fn store(fd: Fd, data: Data<'_>, offset: Option<i64>, status: i32) -> Result<usi
 fn access_mode(file: FileId) -> i32 {
     with_files(|files| files.status_flags(file)) & libc::O_ACCMODE
 }
+
+const SYNC: i32 = libc::RWF_DSYNC | libc::RWF_SYNC;
+const TRANSFER_FLAGS: i32 = libc::RWF_HIPRI | libc::RWF_APPEND | SYNC;

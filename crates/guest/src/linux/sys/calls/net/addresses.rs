@@ -5,14 +5,14 @@
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
 
 use crate::linux::kernel::{Address, Family, Target, UnixKey};
-use crate::linux::sys::calls::arguments::{Fd, Ptr};
+use crate::linux::sys::calls::arguments::{Bytes, Fd, Ptr};
 use crate::linux::sys::calls::fs::path::{Follow, Path};
 use crate::linux::sys::calls::fs::users::check_access;
 use crate::linux::wire::Errno;
 
 /// The `struct sockaddr` of a call on a socket of this family.
-pub(super) fn read(address: Ptr<u8>, length: u32, family: Family) -> Result<Address, Errno> {
-    match (address.with_bytes(length as usize, decode)?, family) {
+pub(super) fn read(address: &Bytes<'_>, family: Family) -> Result<Address, Errno> {
+    match (address.with(0, decode)?, family) {
         (Address::Internet(SocketAddr::V6(_)), Family::V4) | (Address::Unix(_), Family::V4 | Family::V6) => {
             Err(libc::EAFNOSUPPORT)
         }

@@ -21,8 +21,7 @@ pub(crate) struct Message {
     _after_name: u32,
     vector: Ptr<IoVec>,
     count: usize,
-    control: Ptr<u8>,
-    control_length: usize,
+    control: IoVec,
     flags: i32,
     _after_flags: u32,
 }
@@ -41,6 +40,23 @@ unsafe impl Plain for Message {}
 // SAFETY: as above.
 unsafe impl Plain for Counted {}
 
+/// The results of recvmsg(2).
+pub(crate) struct Receipt {
+    pub(crate) length: usize,
+    pub(crate) name_length: u32,
+    pub(crate) control_length: usize,
+    pub(crate) flags: i32,
+}
+
+impl Receipt {
+    /// Updates the header of the call, and returns its result.
+    pub(crate) fn write_to(self, header: Ptr<Message>) -> Result<usize, Errno> {
+        let mut message = Message { name_length: self.name_length, flags: self.flags, ..header.read()? };
+        message.control.length = self.control_length;
+        header.write(message).map(|()| self.length)
+    }
+}
+
 /// The values of control messages to send.
 #[derive(Default)]
 struct Control {
@@ -58,16 +74,21 @@ pub(crate) fn sendto(
     address: Ptr<u8>,
     address_length: u32,
 ) -> Result<usize, Errno> {
-    send(fd, &[IoVec { base: buffer, length }], flags, (address, address_length), &Control::default())
+let target = address.optional().map(|address| Bytes::Program(address, address_length as usize));
+    send(fd, &[IoVec { base: buffer, length }], flags, target, &Control::default())
 }
 
 pub(crate) fn sendmsg(fd: Fd, message: Ptr<Message>, flags: Flags) -> Result<usize, Errno> {
     let message = message.read()?;
-    let control = message.control.with_bytes(message.control_length, decode_control)?;
-    let buffers = message.vector.read_vector(message.count)?;
+let target = message.name.optional().map(|name| Bytes::Program(name, message.name_length as usize));
+send_message(fd, &message.vector.read_vector(message.count)?, flags, target, message.control)
+}
+
+pub(crate) fn send_message(fd: Fd, buffers: &[IoVec], flags: Flags, target: Option<Bytes<'_>>, control: IoVec) -> Result<usize, Errno> {
+let control = control.base.with_bytes(control.length, decode_control)?;
     // Another thread may close the files while this one waits.
     with_files(|files| control.files.iter().for_each(|file| files.retain(*file)));
-    let result = send(fd, &buffers, flags, (message.name, message.name_length), &control);
+    let result = send(fd, buffers, flags, target, &control);
     release(&control.files);
     result
 }
@@ -93,15 +114,23 @@ pub(crate) fn recvfrom(
 }
 
 pub(crate) fn recvmsg(fd: Fd, header: Ptr<Message>, flags: Flags) -> Result<usize, Errno> {
-    let mut message = header.read()?;
+let message = header.read()?;
+let name = IoVec { base: message.name, length: message.name_length as usize };
+receive_message(fd, &message.vector.read_vector(message.count)?, flags, name, message.control)?.write_to(header)
+}
+
+pub(crate) fn receive_message(fd: Fd, buffers: &[IoVec], flags: Flags, name: IoVec, control_buffer: IoVec) -> Result<Receipt, Errno> {
     with_socket(fd, |file, family, is_stream| {
-        let received = receive(file, is_stream, &message.vector.read_vector(message.count)?, flags)?;
-        let rights = install_files(&received.files, message.control_length, flags);
-        message.name_length =
-            addresses::write(message.name, message.name_length, received.source.as_ref(), family)?;
-        message.flags = if received.length > received.count { libc::MSG_TRUNC } else { 0 };
+        let received = receive(file, is_stream, buffers, flags)?;
+        let rights = install_files(&received.files, control_buffer.length, flags);
+        let mut receipt = Receipt {
+            length: if flags.has(libc::MSG_TRUNC) { received.length } else { received.count },
+            name_length: addresses::write(name.base, name.length as u32, received.source.as_ref(), family)?,
+            control_length: 0,
+            flags: if received.length > received.count { libc::MSG_TRUNC } else { 0 },
+        };
         if rights.len() < received.files.len() {
-            message.flags |= libc::MSG_CTRUNC;
+            receipt.flags |= libc::MSG_CTRUNC;
         }
         let mut control = Vec::new();
         if !rights.is_empty() {
@@ -109,17 +138,16 @@ pub(crate) fn recvmsg(fd: Fd, header: Ptr<Message>, flags: Flags) -> Result<usiz
         }
         for (level, kind, data) in received.header.map(|header| describe(file, header)).unwrap_or_default() {
             // A message is cut to the space that is left, if its head fits.
-            let space = message.control_length.saturating_sub(control.len()).checked_sub(CONTROL_HEAD_BYTES);
+            let space = control_buffer.length.saturating_sub(control.len()).checked_sub(CONTROL_HEAD_BYTES);
             if space.is_none_or(|space| space < data.len()) {
-                message.flags |= libc::MSG_CTRUNC;
+                receipt.flags |= libc::MSG_CTRUNC;
             }
             control.extend(
                 space.map(|space| encode(level, kind, &data[..space.min(data.len())])).unwrap_or_default(),
             );
         }
-        message.control_length = message.control.write_bytes(&control, message.control_length)?;
-        header.write(message)?;
-        Ok(if flags.has(libc::MSG_TRUNC) { received.length } else { received.count })
+receipt.control_length = control_buffer.base.write_bytes(&control, control_buffer.length)?;
+Ok(receipt)
     })
 }
 
@@ -163,7 +191,7 @@ fn send(
     fd: Fd,
     buffers: &[IoVec],
     flags: Flags,
-    to: (Ptr<u8>, u32),
+    to: Option<Bytes<'_>>,
     control: &Control,
 ) -> Result<usize, Errno> {
     // `MSG_CONFIRM` is a hint, and so is `MSG_MORE` on a stream.
@@ -187,7 +215,7 @@ fn send(
             };
             return waiting::send(file, flags, &buffers.gather()?, &mut write);
         }
-        let address = to.0.optional().map(|address| addresses::read(address, to.1, family)).transpose()?;
+        let address = to.map(|address| addresses::read(&address, family)).transpose()?;
         // A netlink socket can only send to the kernel.
         let target = address.filter(|_| family != Family::Netlink).map(addresses::target).transpose()?;
         bind_if_needed(file, family)?;
@@ -289,7 +317,7 @@ fn decode_control(mut bytes: &[u8]) -> Result<Control, Errno> {
             }
             (libc::SOL_SOCKET, libc::SCM_RIGHTS) => {
                 for descriptor in data.as_chunks().0 {
-                    control.files.push(Fd(i32::from_ne_bytes(*descriptor)).file()?);
+                    control.files.push(Fd::Number(i32::from_ne_bytes(*descriptor)).file()?);
                 }
             }
             // A node has one source address for each target.

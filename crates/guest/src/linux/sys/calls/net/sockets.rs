@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::addresses;
 use crate::linux::kernel::{Address, Family, FileId, Files, ready};
 use crate::linux::process::{self, with_files, with_kernel};
-use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr};
+use crate::linux::sys::calls::arguments::{Bytes, Fd, Flags, Mode, Ptr};
 use crate::linux::sys::calls::fs::entries;
 use crate::linux::sys::calls::fs::path::Path;
 use crate::linux::sys::calls::waiting::{OnSignal, deadline, holding, receive, until_ready};
@@ -37,7 +37,7 @@ pub(crate) fn socketpair(family: i32, kind: Flags, protocol: i32, ends: Ptr<[i32
 }
 
 pub(crate) fn bind(fd: Fd, address: Ptr<u8>, length: u32) -> Result<(), Errno> {
-    with_socket(fd, |file, family, _| match addresses::read(address, length, family)? {
+    with_socket(fd, |file, family, _| match addresses::read(&Bytes::Program(address, length as usize), family)? {
         Address::Internet(address) => bind_port(file, address),
         // The socket has a port already. Its groups would never get a message, because no interface changes.
         Address::Netlink(_) => Ok(()),
@@ -88,11 +88,15 @@ pub(crate) fn accept4(fd: Fd, address: Ptr<u8>, length: Ptr<u32>, flags: Flags) 
 }
 
 pub(crate) fn connect(fd: Fd, address: Ptr<u8>, length: u32) -> Result<(), Errno> {
+connect_to(fd, &Bytes::Program(address, length as usize))
+}
+
+pub(crate) fn connect_to(fd: Fd, address: &Bytes<'_>) -> Result<(), Errno> {
     with_socket(fd, |file, family, is_stream| {
-        if !is_stream && length >= 2 && address.cast::<[u8; 2]>().read()? == [0; 2] {
+        if !is_stream && address.with(0, |bytes| Ok(bytes.starts_with(&[0; 2])))? {
             return with_files(|files| files.connect_datagrams(file, None));
         }
-        let target = addresses::target(addresses::read(address, length, family)?)?;
+        let target = addresses::target(addresses::read(address, family)?)?;
         if !is_stream {
             bind_if_needed(file, family)?;
         }
@@ -113,6 +117,14 @@ pub(crate) fn connect(fd: Fd, address: Ptr<u8>, length: u32) -> Result<(), Errno
             if errno == libc::EAGAIN && family != Family::Unix { libc::EINPROGRESS } else { errno }
         })
     })
+}
+
+/// The result of a connect that could not end at once. `EAGAIN` if it is still in progress.
+pub(crate) fn finish_connect(fd: Fd, address: &Bytes<'_>) -> Result<(), Errno> {
+    let file = fd.file()?;
+    finish(file, Some(Duration::ZERO), OnSignal::Continues)?;
+    // A Unix socket may have met a full backlog.
+    with_files(|files| files.peer_address(file)).map(drop).or_else(|_| connect_to(fd, address))
 }
 
 pub(crate) fn shutdown(fd: Fd, how: i32) -> Result<(), Errno> {
@@ -185,7 +197,7 @@ pub(super) fn with_socket<R>(
     f: impl FnOnce(FileId, Family, bool) -> Result<R, Errno>,
 ) -> Result<R, Errno> {
     let (file, (family, is_stream)) = with_kernel(|kernel| {
-        kernel.file(fd.0).and_then(|file| Ok((file, kernel.node.files.socket_kind(file)?)))
+        fd.file_in(kernel).and_then(|file| Ok((file, kernel.node.files.socket_kind(file)?)))
     })?;
     holding(file, || f(file, family, is_stream))
 }

@@ -51,25 +51,25 @@ impl From<Errno> for Refusal {
     }
 }
 
-pub(crate) fn execve(path: Text, arguments: Ptr<Text>, environment: Ptr<Text>) -> Result<(), Errno> {
+pub(crate) fn execve(path: Text<'_>, arguments: Ptr<Ptr<u8>>, environment: Ptr<Ptr<u8>>) -> Result<(), Errno> {
     require_executable("execve");
     execveat(Fd::CWD, path, arguments, environment, Flags::default())
 }
 
 pub(crate) fn execveat(
     directory: Fd,
-    path: Text,
-    arguments: Ptr<Text>,
-    environment: Ptr<Text>,
+    path: Text<'_>,
+    arguments: Ptr<Ptr<u8>>,
+    environment: Ptr<Ptr<u8>>,
     flags: Flags,
 ) -> Result<(), Errno> {
     require_executable("execveat");
     let (name, may_be_empty) = (path.read()?, flags.only(libc::AT_EMPTY_PATH)?.has(libc::AT_EMPTY_PATH));
     // Linux gives these paths to the interpreter of a script, too.
     let path = match name[..] {
-        [] if may_be_empty => format!("/dev/fd/{}", directory.0).into(),
+        [] if may_be_empty => format!("/dev/fd/{}", directory.number()?).into(),
         [first, ..] if first != b'/' && directory != Fd::CWD => {
-            [format!("/dev/fd/{}/", directory.0).into(), name].concat()
+            [format!("/dev/fd/{}/", directory.number()?).into(), name].concat()
         }
         _ => name,
     };
@@ -270,9 +270,9 @@ fn missing(role: &str, path: &[u8], errno: Errno) -> Refusal {
 }
 
 /// The texts of an array that ends with a null pointer. They take some of `capacity`.
-fn read_texts(array: Ptr<Text>, capacity: &mut usize) -> Result<Vec<Vec<u8>>, Errno> {
+fn read_texts(array: Ptr<Ptr<u8>>, capacity: &mut usize) -> Result<Vec<Vec<u8>>, Errno> {
     let mut texts = Vec::new();
-    while let Some(text) = array.at(texts.len()).read_optional()?.filter(|text| text.0.optional().is_some()) {
+    while let Some(text) = array.at(texts.len()).read_optional()?.and_then(Ptr::optional).map(Text::Program) {
         let text =
             text.read().map_err(|errno| if errno == libc::ENAMETOOLONG { libc::E2BIG } else { errno })?;
         *capacity = capacity.checked_sub(text.len() + 9).ok_or(libc::E2BIG)?;

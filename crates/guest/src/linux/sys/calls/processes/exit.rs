@@ -48,10 +48,10 @@ pub(crate) fn waitid(
         (libc::P_PID, _) => Selector::Process(id),
         (libc::P_PGID, 0) => Selector::Group(with_kernel(|kernel| kernel.process.group)),
         (libc::P_PGID, _) => Selector::Group(id),
-        (libc::P_PIDFD, _) => Selector::Process(process_of(Fd(id.cast_signed()))?),
+        (libc::P_PIDFD, _) => Selector::Process(process_of(Fd::Number(id.cast_signed()))?),
         _ => return Err(libc::EINVAL),
     };
-    let pidfd = (kind == libc::P_PIDFD).then(|| Fd(id.cast_signed()).file()).transpose()?;
+    let pidfd = (kind == libc::P_PIDFD).then(|| Fd::Number(id.cast_signed()).file()).transpose()?;
     let is_nonblocking = pidfd.is_some_and(|file| with_files(|files| files.is_nonblocking(file)));
     let found = wait_for_child(selector, Flags(options.0 | if is_nonblocking { libc::WNOHANG } else { 0 }))?;
     if found.is_none() && !options.has(libc::WNOHANG) {
@@ -65,6 +65,7 @@ pub(crate) fn waitid(
 
 /// Ends the running thread of an executable, and with the last one its process. The last leader ends the kernel.
 pub(in crate::linux::sys::calls) fn end_thread(code: i32) -> ! {
+with_kernel(|kernel| kernel.kill_hidden_after(process::current(), Exit::Code(code.to_le_bytes()[0])));
     let (id, exit, is_last) =
         with_kernel(|kernel| (kernel.process.id, kernel.process.exit, kernel.is_single_threaded()));
     let exit = exit.or(is_last.then_some(Exit::Code(code.to_le_bytes()[0])));

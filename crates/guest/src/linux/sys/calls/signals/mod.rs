@@ -90,11 +90,11 @@ pub(super) fn rt_sigtimedwait(
 pub(super) fn signalfd4(fd: Fd, set: Ptr<u64>, _bytes: usize, flags: Flags) -> Result<i32, Errno> {
     let (set, flags, process) =
         (set.read()?, flags.only(COMMON_FLAGS)?, with_kernel(|kernel| kernel.process.id));
-    let descriptor = if fd.0 == -1 {
+    let descriptor = if fd == Fd::Number(-1) {
         install(flags, |files| files.open_signal_file(process, set))?
     } else {
         let file = fd.file()?;
-        with_files(|files| files.signal_set(file).map(|old| *old = set)).map(|()| fd.0)?
+        with_files(|files| files.signal_set(file).map(|old| *old = set)).and(fd.number())?
     };
     with_kernel(|kernel| kernel.update_signalfds(process));
     Ok(descriptor)

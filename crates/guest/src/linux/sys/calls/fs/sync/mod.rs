@@ -19,6 +19,14 @@ pub(crate) fn fdatasync(fd: Fd) -> Result<(), Errno> {
     contents::sync(fd.file()?, true)
 }
 
+/// An `FSYNC` of io_uring that has a range. Linux includes the byte at its end.
+pub(crate) fn sync_part(fd: Fd, offset: u64, length: u64) -> Result<(), Errno> {
+    match offset.checked_add(length).filter(|end| end.cast_signed() > 0) {
+        Some(last) => contents::sync_range(fd.file()?, offset, last + 1),
+        None => fsync(fd),
+    }
+}
+
 pub(crate) fn sync() -> Result<(), Errno> {
     // This call has no way to report an error.
     let _result = ask(DiskRequest::SyncAll);
@@ -46,7 +54,7 @@ pub(crate) fn sync_file_range(fd: Fd, offset: i64, length: i64, flags: Flags) ->
     contents::snapshot(file).map(drop).map_err(|_| libc::ESPIPE)
 }
 
-pub(crate) fn truncate(path: Text, length: i64) -> Result<(), Errno> {
+pub(crate) fn truncate(path: Text<'_>, length: i64) -> Result<(), Errno> {
     let length = length.try_into().map_err(|_| libc::EINVAL)?;
     let file = open::open_file(&Path::at(Fd::CWD, path)?, Flags(libc::O_WRONLY | libc::O_NONBLOCK), Mode(0))?;
     let result = contents::truncate(file, length);

@@ -1,0 +1,213 @@
+//! Starts an operation, and decides on its next step after each attempt.
+
+use super::abi::{Entry, UserMemory, cqe, net, require, setup, sqe};
+use super::opcode::{self, Opcode, Way};
+use super::{Copies, Ending, Operation, OperationId, Rings, Stage};
+use crate::kernel::files::Completion;
+use crate::kernel::{Family, FileId, ready};
+use crate::wire::Errno;
+
+/// A system call to make for an operation. It must not wait for the readiness of its file.
+#[derive(Debug)]
+pub struct Call {
+    pub id: OperationId,
+    pub opcode: Opcode,
+    pub entry: Entry,
+    pub copies: Copies,
+    /// The file that the operation holds.
+    pub file: Option<FileId>,
+    pub is_retry: bool,
+}
+
+impl Call {
+    /// Whether other threads may run before [`Rings::handle_result`] gets this result. They must not if the operation is
+    /// about to wait for its file, to return a buffer, or to move a descriptor into a slot.
+    pub fn may_complete_late(&self, result: Result<i32, Errno>) -> bool {
+        result != Err(libc::EAGAIN) && !self.opcode.is_receive() && self.entry.slot == 0
+    }
+}
+
+impl Rings<'_> {
+    pub(super) fn start(&mut self, id: OperationId, memory: &dyn UserMemory) -> Option<Call> {
+        if let Some(timeout) = self.linked_timeout(id) {
+            self.start_timer(timeout);
+        }
+        if let Err(errno) = self.acquire(id) {
+            self.complete(id, Ending::of(Err(errno)));
+            return None;
+        }
+        if self.queue_for_worker(id) { None } else { self.attempt(id, memory) }
+    }
+
+    /// Finds the file and the registered buffer. An earlier operation of the chain may have opened that file.
+    fn acquire(&mut self, id: OperationId) -> Result<(), Errno> {
+        let &mut Operation { ring, opcode, entry, .. } = self.operation(id);
+        if !opcode.has(opcode::FILE) {
+            return Ok(());
+        }
+        let file = self.file_of(ring, entry.fd, entry.has(sqe::FIXED_FILE))?;
+        self.files.retain(file);
+        self.operation(id).file = Some(file);
+        self.state.by_file.insert((file, id));
+        if matches!(opcode, Opcode::ReadFixed | Opcode::WriteFixed) || opcode == Opcode::SendZc && entry.priority & net::FIXED_BUFFER != 0 {
+            self.ring(ring).buffers.check_registered(&entry)?;
+        }
+        let is_unsupported = match opcode.way() {
+            Way::Transfer(_) => self.ring(ring).has(setup::IOPOLL) && self.files.status_flags(file) & libc::O_DIRECT == 0,
+            _ => opcode.has(opcode::ZERO_COPY) && self.files.socket_kind(file)?.0 == Family::Unix,
+        };
+        if is_unsupported { Err(libc::EOPNOTSUPP) } else { Ok(()) }
+    }
+
+    /// Performs an operation of the ring itself, or returns the system call of another one.
+    pub(super) fn attempt(&mut self, id: OperationId, memory: &dyn UserMemory) -> Option<Call> {
+        self.operation(id).stage = Stage::Running;
+        let &mut Operation { ring, opcode, entry, file, is_retry, .. } = self.operation(id);
+        let result = match (opcode, file) {
+            (Opcode::Nop, _) => Ok(0),
+            (Opcode::Timeout, _) => {
+                self.release_serial(id);
+                self.start_timer(id);
+                return None;
+            }
+            (Opcode::TimeoutRemove, _) => self.change_timeout(id),
+            (Opcode::PollAdd, Some(file)) => match self.conditions(file) & self.operation(id).awaited() {
+                0 => Err(libc::EAGAIN),
+                found => Ok(found.cast_signed()),
+            },
+            (Opcode::PollRemove, _) => self.change_poll(ring, &entry),
+            (Opcode::AsyncCancel, _) => self.cancel_matching(ring, &entry, Some(id)),
+            (Opcode::ProvideBuffers, _) => self.ring(ring).buffers.provide(&entry),
+            (Opcode::RemoveBuffers, _) => self.ring(ring).buffers.remove(&entry),
+            (Opcode::FilesUpdate, _) => self.update_slots(ring, entry.offset as u32, entry.address, entry.length, memory),
+            (Opcode::MsgRing, Some(target)) => self.send_message(target, &entry),
+            (Opcode::Close, _) if entry.slot != 0 => self.close_slot(ring, entry.slot - 1),
+            (Opcode::Close, _) if self.find(entry.fd).is_ok() => Err(libc::EBADF),
+            _ => match self.select_buffer(id, memory) {
+                Ok(copies) => return Some(Call { id, opcode, entry, copies, file, is_retry }),
+                Err(errno) => Err(errno),
+            },
+        };
+        self.handle_result(id, result, memory)
+    }
+
+    /// Takes the result of a [`Call`]. Returns the next call of the same operation, if that is due at once.
+    pub fn handle_result(&mut self, id: OperationId, mut result: Result<i32, Errno>, memory: &dyn UserMemory) -> Option<Call> {
+        let &mut Operation { ring, opcode, entry, .. } = self.operation(id);
+        self.release_serial(id);
+        if result == Err(libc::EAGAIN) || opcode.is_receive() && !matches!(result, Ok(1..)) {
+            self.recycle_buffer(id);
+        }
+        if opcode.has(opcode::OPENS) && entry.slot != 0 {
+            result = result.and_then(|descriptor| self.move_to_slot(ring, descriptor, entry.slot));
+        }
+        match result {
+            Err(libc::EAGAIN) if self.operation(id).may_wait() => self.arm(id),
+            Err(libc::EINPROGRESS) if opcode == Opcode::Connect => {
+                self.operation(id).is_retry = true;
+                return self.attempt(id, memory);
+            }
+            Ok(count @ 1..) if self.waits_for_rest(id, count) => {
+                self.operation(id).moved += count;
+                return self.attempt(id, memory);
+            }
+            Ok(value) if self.repeats(id, value) => {
+                self.post_result(id, value, cqe::MORE);
+                if opcode != Opcode::PollAdd {
+                    return self.attempt(id, memory);
+                }
+                self.arm(id);
+            }
+            _ => {
+                let operation = self.operation(id);
+                let ending = operation.ending(result);
+                if operation.has_worker {
+                    self.schedule(id, Stage::Ended(ending));
+                } else {
+                    self.complete(id, ending);
+                }
+            }
+        }
+        None
+    }
+
+    fn arm(&mut self, id: OperationId) {
+        let operation = self.operation(id);
+        operation.has_worker = false;
+        operation.is_retry = true;
+        operation.stage = Stage::Armed(operation.awaited());
+        match operation.file {
+            Some(file) if !operation.is_cancelled => self.files.poll_for_ring(file),
+            _ => self.schedule(id, Stage::Ended(Ending::CANCELLED)),
+        }
+    }
+
+    /// The conditions of a file, with the synonyms `POLLRDNORM` and `POLLWRNORM`.
+    pub(super) fn conditions(&self, file: FileId) -> u32 {
+        let found = self.files.readiness(file);
+        found | ready::when(found & ready::IN != 0, libc::POLLRDNORM as u32) | ready::when(found & ready::OUT != 0, libc::POLLWRNORM as u32)
+    }
+
+    fn waits_for_rest(&self, id: OperationId, count: i32) -> bool {
+        let operation = &self.state.operations[&id];
+        operation.opcode.is_message() && operation.is_short(count) && operation.file.is_some_and(|file| self.is_stream(file))
+    }
+
+    pub(super) fn is_stream(&self, file: FileId) -> bool {
+        matches!(self.files.socket_kind(file), Ok((_, true)))
+    }
+
+    /// Whether a multishot operation goes on after this result. It ends with its stream, and when the queue is full.
+    fn repeats(&mut self, id: OperationId, result: i32) -> bool {
+        let Operation { ring, opcode, entry, copies, .. } = &*self.state.operations[&id];
+        let is_end = match opcode {
+            Opcode::Recv => result == 0,
+            Opcode::Recvmsg => u64::try_from(result) == Ok(copies.message_head_bytes()),
+            _ => false,
+        };
+        opcode.is_multishot(entry) && !is_end && self.files.queues(*ring).is_some_and(|queues| queues.has_space())
+    }
+
+    fn send_message(&mut self, target: FileId, entry: &Entry) -> Result<i32, Errno> {
+        const SENDS_FILE: u64 = 1;
+        if self.state.rings.get(&target).is_none_or(|ring| ring.has(setup::R_DISABLED)) {
+            return Err(libc::EBADFD);
+        }
+        if entry.address == SENDS_FILE {
+            return Err(self.refuse("io_uring with IORING_MSG_SEND_FD".to_owned(), true));
+        }
+        require(entry.address == 0 && entry.options == 0 && entry.slot == 0)?;
+        self.post(target, Completion { user_data: entry.offset, result: entry.length.cast_signed(), flags: 0 }, false);
+        Ok(0)
+    }
+}
+
+impl Operation {
+    fn awaited(&self) -> u32 {
+        match self.opcode.way() {
+            Way::Socket(condition) | Way::Transfer(condition) => condition | ready::ALWAYS,
+            Way::Inline | Way::Worker => self.entry.options | ready::ALWAYS | ready::RDHUP,
+        }
+    }
+
+    /// `O_NONBLOCK` makes no difference.
+    fn may_wait(&self) -> bool {
+        match self.opcode.way() {
+            Way::Transfer(_) => !self.entry.has_option(libc::RWF_NOWAIT),
+            Way::Socket(_) => !self.opcode.is_message() || !self.entry.has_option(libc::MSG_DONTWAIT),
+            Way::Inline | Way::Worker => self.opcode == Opcode::PollAdd,
+        }
+    }
+
+    /// Whether it must move all its bytes, and has not with `count` more.
+    fn is_short(&self, count: i32) -> bool {
+        let needs_all = matches!(self.opcode.way(), Way::Transfer(_)) || self.opcode.is_message() && self.entry.has_option(libc::MSG_WAITALL);
+        let total = self.moved.checked_add(count);
+        needs_all && total.is_some_and(|total| u64::from(total.cast_unsigned()) < self.capacity())
+    }
+
+    fn ending(&self, result: Result<i32, Errno>) -> Ending {
+        let is_failure = result.map_or(!self.opcode.has(opcode::KEEPS_LINK), |count| self.is_short(count));
+        Ending { is_failure, ..Ending::of(result) }
+    }
+}
