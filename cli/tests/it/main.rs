@@ -22,6 +22,7 @@ mod manual;
 mod merge;
 mod project;
 mod reports;
+mod rings;
 mod saved;
 mod services;
 mod settings;

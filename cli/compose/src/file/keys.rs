@@ -117,14 +117,14 @@ pub(super) const SERVICE: Keys = Keys {
     honoured: "image build command entrypoint environment env_file working_dir user depends_on healthcheck \
                volumes tmpfs configs secrets restart stop_signal stop_grace_period hostname domainname \
                container_name links networks network_mode extra_hosts scale deploy profiles extends init \
-               group_add post_start mem_limit memswap_limit",
+               group_add post_start mem_limit memswap_limit privileged security_opt",
     ignored: "ports expose mac_address labels label_file annotations logging attach develop platform \
               pull_policy pull_refresh_after isolation runtime cgroup cgroup_parent userns_mode \
               blkio_config cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime \
               cpu_shares cpus cpuset mem_reservation mem_swappiness \
               oom_kill_disable oom_score_adj pids_limit shm_size storage_opt ulimits",
     warned: &[
-        ("cap_add cap_drop privileged security_opt", "all nodes have the same privileges"),
+        ("cap_add cap_drop", "all nodes have the same privileges"),
         ("dns dns_opt dns_search", "the simulator resolves all names"),
         ("read_only", "the root directory of a node is writable"),
         ("sysctls", "the simulated kernel has fixed settings"),

@@ -82,6 +82,8 @@ pub(crate) struct Service {
     pub(crate) memory_limit: Option<samestep_guest::service::MemoryLimit>,
     /// Whether an init process runs before its program.
     pub(crate) has_init: bool,
+    /// Whether it runs without Docker's seccomp profile, which blocks io_uring.
+    pub(crate) allows_rings: bool,
     /// Further DNS names, from `container_name`, `hostname`, `links` and the networks.
     pub(crate) aliases: Vec<String>,
     pub(crate) address: Option<Ipv4Addr>,

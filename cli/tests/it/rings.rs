@@ -1,0 +1,47 @@
+//! io_uring, and other calls that overlap a sync.
+
+use samestep_test_support::{Missing, c, require};
+
+use crate::project::Project;
+
+fn store(way: &str, keys: &str) -> Result<Project, Missing> {
+    let project = Project::new(&format!(
+        "services:
+  db: {{command: /commit {way}, working_dir: /db, volumes: [./commit:/commit:ro, /db], init: true, {keys}}}
+  client: {{command: sleep 5}}
+x-samestep: {{clients: [client], duration: 4s}}"
+    ))?;
+    c::compile(&project.path(""), "commit", include_str!("../commit.c"), &["-pthread"]);
+    Ok(project)
+}
+
+#[test]
+fn a_service_needs_the_switch_of_docker() {
+    let blocked = require!(store("linked", ""));
+    blocked.expect("test --runs 1 --shrink 0", 3, "warning: io_uring is blocked");
+    for keys in [UNCONFINED, "security_opt: ['seccomp:unconfined']", "privileged: true"] {
+        require!(store("linked", keys)).expect("up", 0, "");
+    }
+}
+
+#[test]
+fn an_fsync_overtakes_a_write_unless_they_are_linked() {
+    require!(store("linked", UNCONFINED)).expect("test --runs 16 --repeat-every 4", 0, "PASSED");
+    let project = require!(store("unlinked", UNCONFINED));
+    project.expect("test --runs 128 --fail-fast --jobs 1", 1, LOST);
+    project.expect("replay sim-failures/1 --strace db", 1, "io_uring #2 FSYNC(4</db/data>) = 0");
+}
+
+#[test]
+fn a_write_ends_during_an_fsync_of_its_descriptor() {
+    require!(store("group", "")).expect("test --runs 128 --fail-fast --shrink 0", 1, LOST);
+}
+
+#[test]
+fn crash_has_rings_and_names_the_orders_that_it_leaves_out() {
+    let arguments = "crash --without full_disk --check './commit linked once' ./commit linked once";
+    require!(store("", "")).expect(arguments, 0, "other orders in which the operations of io_uring");
+}
+
+const UNCONFINED: &str = "security_opt: [seccomp=unconfined]";
+const LOST: &str = "a confirmed commit is lost";
