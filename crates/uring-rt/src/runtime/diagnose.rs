@@ -68,7 +68,8 @@ impl HostSettings {
         if self.is_filtered() {
             return StartError::DeniedBySeccomp { source };
         }
-        if is_denied {
+        // A newer kernel may be built without io_uring.
+        if is_denied || !self.is_too_old() {
             return StartError::Refused { what: "create an io_uring", source };
         }
         StartError::TooOld { release: self.release, missing: "io_uring".into() }
