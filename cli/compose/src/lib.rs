@@ -29,6 +29,8 @@ use samestep_sim::command::Snapshots;
 pub use crate::file::Selection;
 #[doc(hidden)]
 pub use crate::output::error_in;
+#[doc(hidden)]
+pub use crate::plan::LoneCommand;
 use crate::plan::{Plan, Variants};
 #[doc(hidden)]
 pub use crate::run::inspect::{Exec, Exported, Replay};
@@ -91,6 +93,10 @@ impl Project {
     ) -> Result<Self, LoadError> {
         let variants = Variants::load(selection, &environment(), hidden, print).map_err(LoadError)?;
         Ok(Self { variants: Arc::new(variants) })
+    }
+
+    pub fn of_command(command: LoneCommand) -> Self {
+        Self { variants: Arc::new(Variants::single(command.into_plan())) }
     }
 
     pub fn name(&self) -> &str {

@@ -104,7 +104,7 @@ fn search(
         report
     };
     let save = &|findings| ending.save(report_of(findings));
-    let begin = &|pace| print_estimate(project.name(), runs, args.time, pace);
+    let begin = &|pace: samestep_sim::command::Pace| Ok(print_estimate(project.name(), runs, args.time, pace));
     let findings = search
         .run(&output, narration.listener(project.clone()), begin, save, &|test| project.define(test))?;
     if findings.verdict == Verdict::Inconclusive(Doubt::NeverReady) || findings.runs == 0 {

@@ -59,7 +59,7 @@ impl Narration {
 
 /// Says how long a search of `runs` runs will take, or how many runs its `time` allows.
 pub(crate) fn print_estimate(name: &str, runs: usize, time: Option<Duration>, pace: Pace) {
-    let Pace { full_time, short_time, obstacle, jobs } = pace;
+    let Pace { full_time, short_time, obstacle, jobs, .. } = pace;
     let per_run =
         short_time.map_or(full_time, |short| (full_time + short) / 3).as_secs_f64() * COST_OF_FAULTS;
     let count = |number: usize| f64::from(u32::try_from(number).unwrap_or(u32::MAX));

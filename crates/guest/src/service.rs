@@ -28,6 +28,8 @@ pub struct Service {
     pub stop_signal: Option<u8>,
     /// Whether each change of a file is synced before its call returns.
     pub syncs_changes: bool,
+    /// Whether threads stall only if the simulator decides that, so that it can limit the total of their delays.
+    pub counts_delays: bool,
     /// Whether the container has an init process, so that the program is not process 1.
     pub has_init: bool,
     /// Whether no worker of io_uring is delayed, because only one run is recorded. See [`RING_ORDER`].

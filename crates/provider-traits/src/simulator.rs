@@ -101,7 +101,19 @@ pub trait Simulator {
     fn log_site_fault(&self, action: SiteAction, text: String);
     /// Notes a fact about a site, for the search.
     fn note_site(&self, site: u32, note: SiteNote);
+    /// Whether a kernel that starts now also has sites at thread starts, system calls and Rust's atomic operations.
+    fn has_delay_sites(&self) -> bool;
+    /// Adds a context switch to the story. Calls `describe` only if the story shows context switches.
+    fn log_switch(&self, describe: &mut dyn FnMut() -> String);
+    /// Adds the waiting threads to the report. Calls `describe` only if the run has failed because this node hangs.
+    /// Destructors may call this.
+    fn log_hang(&self, describe: &mut dyn FnMut() -> Vec<String>);
 }
+
+/// The first site of thread starts and system calls. Instructions can have higher numbers too, because theirs are hashes.
+pub const FIRST_CALL_SITE: u32 = 0xFF00_0000;
+/// Those sites form rows of this length, in which the column is the number of the thread. The first row has the starts.
+pub const CALL_SITE_THREADS: u32 = 1 << 13;
 
 /// A fact about a code site.
 #[derive(Clone, Copy, Debug)]
@@ -113,6 +125,10 @@ pub enum SiteNote {
         /// Whether it is an atomic instruction, such as that of a lock.
         is_atomic: bool,
     },
+    /// A survey has seen this thread start or system call.
+    Call,
+    /// A survey has seen that it belongs to the code under test, and not to a library.
+    Tested,
     /// Its operand has changed during a stall.
     Race,
     /// During a stall, another thread was in a loop that cannot be preempted. The run ends without a valid verdict.

@@ -135,7 +135,9 @@ pub mod command {
     pub use crate::campaign::command::guard::Abandoned;
     pub use crate::campaign::command::replay::{inspect, replay, save};
     pub use crate::campaign::command::worker::Snapshots;
-    pub use crate::campaign::command::{ExplainedRun, Output, Pace, SAVED_FILE, Search, ShrinkBudget, up};
+    pub use crate::campaign::command::{
+        ExplainedRun, Output, Pace, SAVED_FILE, Search, ShrinkBudget, passes_without_faults, up,
+    };
     pub use crate::campaign::environment::new_seed;
     pub use crate::campaign::replay_line::rate::Rate;
     pub use crate::campaign::search::outlines::Obstacle;
@@ -150,8 +152,8 @@ pub mod command {
     pub use crate::kernel::fault_log::effects::Effect;
     pub use crate::report::html::{COLOURS, escaped as escape_html};
     pub use crate::report::{
-        ExportedDisk, Shortfalls, prepare_export, replace_file, with_temporary_file, write_entries,
-        write_failure,
+        ExportedDisk, Shortfalls, delay_text, prepare_export, replace_file, with_temporary_file,
+        write_entries, write_failure,
     };
     pub use crate::run::inspection::Inspection;
     pub use crate::run::listener::{Listener, LogLine};

@@ -65,7 +65,7 @@ pub(crate) enum Written {
     Words(Vec<String>),
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Service {
     pub(crate) name: String,
     /// `FILE:LINE`, for messages.

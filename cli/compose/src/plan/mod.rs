@@ -3,6 +3,7 @@
 mod container;
 mod images;
 mod installed;
+mod lone;
 mod problems;
 mod root;
 mod scratch;
@@ -24,6 +25,7 @@ use crate::file::{
 };
 use crate::image::Image;
 pub(crate) use container::{ContainerPlan, Health, User};
+pub use lone::LoneCommand;
 use problems::Problems;
 use scratch::Scratch;
 pub(crate) use templates::{Command, Kind};
@@ -52,6 +54,8 @@ pub(crate) struct Plan {
     pub(crate) free_address: Ipv4Addr,
     /// The names of the disks that several containers share.
     pub(crate) volumes: Vec<String>,
+    /// Set for a [`LoneCommand`].
+    pub(crate) delay_max: Option<Duration>,
     _scratch: Scratch,
 }
 
@@ -111,6 +115,7 @@ impl Loader<'_> {
             varied: file.varied,
             pinned: file.pinned,
             volumes,
+            delay_max: None,
             _scratch: scratch,
         };
         for index in 0..plan.containers.len() {

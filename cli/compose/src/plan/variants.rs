@@ -15,6 +15,10 @@ pub(crate) struct Variants {
 }
 
 impl Variants {
+    pub(crate) fn single(plan: Plan) -> Self {
+        Self { plans: [(Vec::new(), Arc::new(plan))].into() }
+    }
+
     /// `selection` must be complete.
     pub(crate) fn load(
         selection: &Selection,

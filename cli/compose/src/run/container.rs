@@ -122,6 +122,7 @@ impl Container {
             stop_signal: plan.stop_signal,
             memory_limit: plan.service.memory_limit,
             has_init,
+            counts_delays: self.system.plan.delay_max.is_some(),
             domain_name: plan.service.domainname.clone(),
             ..self.service_of(&plan.user)
         };

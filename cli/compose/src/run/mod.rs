@@ -50,6 +50,10 @@ pub(crate) struct System {
 
 pub(crate) fn define(variants: &Variants, test: &mut Test) -> Rc<System> {
     let default = variants.default_plan();
+    if default.delay_max.is_some() {
+        // A lone command has all variables of its user, which differ between the shards of a search.
+        return test.define_as(&default.name, |test| define_plan(default, test));
+    }
     if default.varied.is_empty() {
         return define_plan(default, test);
     }
@@ -101,6 +105,7 @@ fn supervision(plan: &Plan) -> Supervision {
     Supervision {
         services: plan.containers.iter().map(|container| plan.policy(container)).collect(),
         narrator: CONDUCTOR.to_owned(),
+        delay_max: plan.delay_max,
         timeout: plan.timeout(),
         awaits_setup_complete: plan.ready() == Ready::SetupComplete,
         needs_lasting_client: plan.needs_lasting_client(),
@@ -108,7 +113,7 @@ fn supervision(plan: &Plan) -> Supervision {
         checker: plan.settings.checker.as_ref().map(|(name, _)| name.clone()),
         known: plan.settings.known.clone(),
         mask: plan.mask.clone(),
-        untried: faults::untried(plan),
+        untried: if plan.delay_max.is_some() { Vec::new() } else { faults::untried(plan) },
         disk_failures: plan.settings.faults.with.iter().map(|it| (*it, plan.victims_of(*it))).collect(),
         movable: plan.movable(),
         changes: plan.changes.clone(),

@@ -87,6 +87,10 @@ pub struct NodeConfig {
     pub work_unit: Duration,
     pub has_chaos: bool,
     pub site_mode: SiteMode,
+    /// The chosen sites, sorted, if threads can also stall at their starts, system calls and atomic operations.
+    pub delay_sites: Option<Vec<u32>>,
+    /// Whether a preemption never takes time, so that the node knows all delays.
+    pub counts_delays: bool,
     /// Whether the node takes [`Report::Sdk`] and [`Step::Random`].
     pub has_sdk: bool,
     /// Ports at which a socket on loopback is reachable from other nodes.
@@ -221,6 +225,7 @@ pub struct MappedCode {
 /// A thread that waits.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BlockedThread {
+    pub id: u32,
     pub thread: String,
     /// Unknown without [`Start::records_stacks`].
     pub stack: Stack,
@@ -239,7 +244,14 @@ pub enum Report {
     /// A system call in the form of strace(1).
     Call(String),
     Preempted {
+        id: u32,
         thread: String,
+        stack: Stack,
+    },
+    /// A thread runs before `other`, which was ready earlier. A new thread has no stack.
+    Overtakes {
+        id: u32,
+        other: u32,
         stack: Stack,
     },
     /// A thread began to unwind. [`Self::Panicked`] follows, unless the program has replaced the panic hook.

@@ -26,7 +26,9 @@ pub use message::{
 pub use network::{Ends, Handle, Operation, Outcome};
 pub use personality::Personality;
 pub use sdk::{Channel, SdkReport, SdkVariable};
-pub use sites::{Access, AccessKind, Base, Goroutine, Hit, SharedSite, SiteFault, SiteMode, SiteReport};
+pub use sites::{
+    Access, AccessKind, Base, Goroutine, Hit, HitKind, SharedSite, SiteFault, SiteMode, SiteReport,
+};
 pub use storage::{
     Attributes, Bind, DirectoryEntry, DiskReply, DiskRequest, FileRequest, FileType, HeldLock, Mount,
     NewEntry, OpenFlags, RootDirectory, SeekFrom, Stat, WriteBack, inode_by_name,

@@ -28,6 +28,10 @@ pub struct Access {
     pub first_byte: u8,
     /// `None` outside of Go's code.
     pub goroutine: Option<Goroutine>,
+    /// Whether it is in a package of Go whose tests the executable has.
+    pub is_tested: bool,
+    /// Whether it is the first access of its function, where a goroutine can begin.
+    pub is_entry: bool,
     pub kind: AccessKind,
     pub base: Base,
     /// A register and its factor.
@@ -67,7 +71,7 @@ pub enum Base {
     Register(u8),
 }
 
-/// A thread before a chosen site, whose operand another thread can reach.
+/// A thread at a chosen site.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Hit {
     pub site: u32,
@@ -77,10 +81,25 @@ pub struct Hit {
     pub thread: u32,
     /// Whether the program would end with the process.
     pub is_leader: bool,
-    /// Whether a stall would come between the read and the write of an [`AccessKind::Update`].
-    pub is_split: bool,
+    pub kind: HitKind,
     /// Unknown without [`Start::records_stacks`](super::Start::records_stacks).
     pub stack: Stack,
+}
+
+/// The moment at which a thread would stall.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HitKind {
+    /// Before an instruction whose operand another thread can reach.
+    Access,
+    /// Between the read and the write of an [`AccessKind::Update`].
+    Split,
+    /// Before an atomic operation of a Rust executable. The value identifies the instruction and, roughly, its caller.
+    Atomic(u32),
+    /// Before its first instruction. The stack is that of its creator.
+    Start,
+    /// Before the system call with this number.
+    BeforeCall(u16),
+    AfterCall(u16),
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -93,6 +112,10 @@ pub enum SiteFault {
 pub enum SiteReport {
     /// These sites have touched shared data.
     Shared(Vec<SharedSite>),
+    /// A thread has reached the site of its start, or of a system call.
+    Call(u32),
+    /// A thread has reached a site that [is tested](Access::is_tested).
+    Tested(u32),
     /// The operand of this site has changed during a stall.
     Race(u32),
     /// The program ends as stuck, perhaps only because it waits for the thread that is stalled at this site.

@@ -3,6 +3,7 @@
 //! A call counts as an access through its first two arguments. That covers locks and `memcpy` without their symbols, and
 //! distinguishes their callers.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::OnceLock;
@@ -40,6 +41,7 @@ struct Location {
 struct Function {
     offsets: Range<u32>,
     goroutine: Option<Goroutine>,
+    is_tested: bool,
     accesses: OnceLock<Vec<Access>>,
 }
 
@@ -57,8 +59,15 @@ impl Accesses {
 
         let go = GoTable::find(&elf);
         let of_go = go.into_iter().flat_map(GoTable::functions).filter(|it| !is_go_runtime(it.name));
-        let mut functions: Vec<Function> =
-            of_go.filter_map(|it| text.function(it.addresses, go.map(GoTable::goroutine))).collect();
+        let tested = go.map(tested_packages).unwrap_or_default();
+        let mut functions: Vec<Function> = of_go
+            .filter_map(|it| {
+                let is_tested = tested.iter().any(|package| {
+                    it.name.strip_prefix(package).is_some_and(|rest| rest.starts_with(['.', '_']))
+                });
+                Some(Function { is_tested, ..text.function(it.addresses, go.map(GoTable::goroutine))? })
+            })
+            .collect();
         let others = unwound_functions(section(&elf, ".eh_frame").unwrap_or_default());
         functions.extend(others.filter_map(|addresses| text.function(addresses, None)));
         functions.sort_by_key(|function| function.offsets.start);
@@ -111,10 +120,15 @@ impl Accesses {
                 offset,
                 first_byte: self.file[offset as usize],
                 goroutine: function.goroutine,
+                is_tested: function.is_tested,
                 ..access
             })
         };
-        instructions.iter().flatten().filter_map(describe).collect()
+        let mut accesses: Vec<Access> = instructions.iter().flatten().filter_map(describe).collect();
+        if let Some(first) = accesses.first_mut() {
+            first.is_entry = true;
+        }
+        accesses
     }
 }
 
@@ -134,7 +148,12 @@ impl Location {
 
     fn function(&self, addresses: Range<u64>, goroutine: Option<Goroutine>) -> Option<Function> {
         let offsets = self.offset_of(addresses.start)?..self.offset_of(addresses.end)?;
-        (!offsets.is_empty()).then(|| Function { offsets, goroutine, accesses: OnceLock::new() })
+        (!offsets.is_empty()).then(|| Function {
+            offsets,
+            goroutine,
+            is_tested: false,
+            accesses: OnceLock::new(),
+        })
     }
 
     fn section<'a>(&self, file: &'a [u8]) -> Section<'a> {
@@ -196,6 +215,13 @@ fn kind(instruction: &Instruction, is_first_operand: bool) -> Option<AccessKind>
 
 fn number(register: Register) -> Option<u8> {
     register.number().try_into().ok().filter(|_| register.is_gpr64())
+}
+
+/// The packages that have a function such as `TestForget`.
+fn tested_packages(table: GoTable<'_>) -> BTreeSet<&str> {
+    let packages =
+        table.functions().filter_map(|it| Some(it.name.split_once(".Test")?.0.trim_end_matches("_test")));
+    packages.filter(|package| !package.starts_with("testing") && !package.contains(['(', ':'])).collect()
 }
 
 /// These parts of Go's standard library share much memory, and guard it themselves. Maps are the program's own data.

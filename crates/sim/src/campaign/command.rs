@@ -11,7 +11,7 @@ pub(crate) mod replay;
 pub(crate) mod worker;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -26,6 +26,7 @@ use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::{Replay, regressions};
 use crate::campaign::run_report::request_with_events;
 use crate::campaign::search::outlines::{Lengths, OWN_STARTS_FIRST, Obstacle};
+use crate::campaign::search::retries::{RETRIES, always_fails};
 use crate::campaign::stopwatch::WallTimer;
 use crate::campaign::verdict::Verdict;
 use crate::campaign::{self, CampaignPlan, CampaignReport, IterationControl, Prelude, TYPED_BYTES_MAX};
@@ -75,7 +76,11 @@ pub enum ShrinkBudget {
 
 /// The measurements that precede a search.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub struct Pace<'a> {
+    /// Whether the run without faults has failed.
+    pub has_failed: bool,
+    /// The machine's paths of the executables that the run without faults has loaded.
+    pub files: &'a BTreeSet<String>,
     /// The real time of the run without faults.
     pub full_time: Duration,
     /// That of the trials of short runs, if the search has such runs.
@@ -91,7 +96,7 @@ pub struct Pace {
 pub struct Output {
     /// The parent of the numbered directories.
     pub directory: PathBuf,
-    /// The command that takes a replay line as its last argument.
+    /// The command that takes a replay line as its last argument. Empty if a replay needs the directory.
     pub replayer: String,
     /// Further files for each directory, by name and contents.
     pub files: Vec<(String, String)>,
@@ -118,13 +123,14 @@ pub struct ExplainedRun {
 
 impl Search {
     /// Makes the run without faults, whose output goes to `listener`. If its system becomes ready, runs the search, and
-    /// prints its progress. `save` gets the results so far after each find. The process should have no other thread,
+    /// prints its progress. An error of `begin` ends it.
+    /// `save` gets the results so far after each find. The process should have no other thread,
     /// because it forks its workers.
     pub fn run(
         self,
         output: &Output,
         listener: Listener,
-        begin: &dyn Fn(Pace),
+        begin: &dyn Fn(Pace<'_>) -> Result<(), Box<dyn Error>>,
         save: &dyn Fn(Findings),
         define: &(dyn Fn(&mut Test) + Sync),
     ) -> Result<Findings, Box<dyn Error>> {
@@ -142,11 +148,14 @@ impl Search {
             );
         }
         if is_never_ready(&start) {
-            return Ok(never_ready(&mut start, output, directory));
+            return Ok(never_works(&mut start, Doubt::NeverReady, 1, output, directory));
         }
-        start.report.trace = Vec::new();
-        start.report.payloads.clear();
         let full_time = timer.elapsed();
+        let may_be_broken = start.parts.is_lone() && start.failure().is_some();
+        if !may_be_broken {
+            start.report.trace = Vec::new();
+            start.report.payloads.clear();
+        }
         let Self { snapshots, has_short_runs, shard, .. } = self;
         let plan = self.into_plan(output);
         let runs_max =
@@ -156,7 +165,7 @@ impl Search {
             snapshots,
             plan.jobs.min(runs_max.saturating_sub(OWN_STARTS_FIRST).max(saved.len().saturating_sub(1))),
         );
-        Ok(with_reports_of_long_runs(&pool, |scenario| {
+        with_reports_of_long_runs(&pool, |scenario| {
             let time_max =
                 if let IterationControl::TimeLimit(time) = plan.control { Some(time) } else { None };
             let jobs_per_core = u32::try_from(plan.jobs.div_ceil(jobs_of_machine())).unwrap_or(1);
@@ -167,12 +176,22 @@ impl Search {
             let obstacle = lengths.as_ref().err().copied();
             let lengths = lengths.ok().flatten().unwrap_or_default();
             let short_time = lengths.shortest().map(|_| timer.elapsed());
-            begin(Pace { full_time, short_time, obstacle, jobs: plan.jobs.max(1) });
+            let files = std::mem::take(&mut start.report.diagnostics.files);
+            begin(Pace {
+                has_failed: start.failure().is_some(),
+                files: &files,
+                full_time,
+                short_time,
+                obstacle,
+                jobs: plan.jobs.max(1),
+            })?;
+            if may_be_broken && always_fails(scenario, &start, plan.master_seed) {
+                return Ok(never_works(&mut start, Doubt::AlwaysFails, 1 + RETRIES, output, directory));
+            }
             let configuration = start.config & 0xffff_ffff;
             let fails_without_faults = start.failure().is_some();
             let signalled: Vec<_> =
                 start.summary.iter().flat_map(|it| it.evidence.signalled.clone()).collect();
-            let files = std::mem::take(&mut start.report.diagnostics.files);
             let keeper = RefCell::new(Keeper { output, directory, causes: BTreeMap::new() });
             let findings = |report: &CampaignReport, wants_stories: bool| {
                 let findings = keeper.borrow_mut().update(report, wants_stories.then_some(scenario));
@@ -206,8 +225,8 @@ impl Search {
                 evidence.signalled.extend(signalled);
             }
             let (is_stopped, abandoned) = (is_stop_requested(), scenario.end_search());
-            findings(&report, true).with_abandoned(abandoned, is_stopped)
-        }))
+            Ok(findings(&report, true).with_abandoned(abandoned, is_stopped))
+        })
     }
 
     fn into_plan(self, output: &Output) -> CampaignPlan {
@@ -263,9 +282,16 @@ pub fn up(
     (verdict, run)
 }
 
+/// Makes only the run without faults, whose output goes to `listener`.
+pub fn passes_without_faults(listener: Listener, define: &(dyn Fn(&mut Test) + Sync)) -> bool {
+    run_without_faults(&test_scenario(define), listener).failure().is_none()
+}
+
 impl Output {
     fn command(&self, line: &str) -> String {
-        if line.len() <= TYPED_BYTES_MAX {
+        if self.replayer.is_empty() {
+            "samestep replay DIRECTORY_OF_THIS_FILE".to_owned()
+        } else if line.len() <= TYPED_BYTES_MAX {
             self.test().replay_command(line)
         } else {
             format!("{} DIRECTORY_OF_THIS_FILE", self.replayer)
@@ -352,14 +378,20 @@ fn is_never_ready(outcome: &Outcome) -> bool {
 }
 
 /// This is most likely a mistake in the file, which needs no shrinking and is no regression.
-fn never_ready(outcome: &mut Outcome, output: &Output, directory: &FailureDirectory) -> Findings {
+fn never_works(
+    outcome: &mut Outcome,
+    doubt: Doubt,
+    runs: usize,
+    output: &Output,
+    directory: &FailureDirectory,
+) -> Findings {
     let run = explain_start(outcome, output, directory);
     let report =
-        CampaignReport { runs: 1, checks: std::mem::take(&mut outcome.checks), ..CampaignReport::default() };
+        CampaignReport { runs, checks: std::mem::take(&mut outcome.checks), ..CampaignReport::default() };
     Findings {
-        verdict: Verdict::Inconclusive(Doubt::NeverReady),
-        failed_runs: 1,
-        causes: vec![Cause::new(run, &outcome.cause().unwrap_or_default(), &report)],
+        verdict: Verdict::Inconclusive(doubt),
+        failed_runs: runs,
+        causes: vec![Cause { count: runs, ..Cause::new(run, &outcome.cause().unwrap_or_default(), &report) }],
         notes: warnings(&outcome.report.diagnostics.warnings).collect(),
         ..Findings::of(&report)
     }
@@ -370,7 +402,8 @@ fn explain_start(outcome: &Outcome, output: &Output, directory: &FailureDirector
     let line = format!("{replay}{}", Inputs::of_run(&outcome.report.diagnostics));
     let explanation = Explanation::new(outcome, &outcome.report.failures);
     let heading = format!("the run without faults, which ended at {}\n", outcome.report.ended_at);
-    let text = heading.clone() + &explanation.failures_text();
+    let text = heading.clone()
+        + &if outcome.parts.is_lone() { explanation.brief() } else { explanation.failures_text() };
     let saved = replay::saved_line(&replay, outcome);
     let mut run = ExplainedRun { saved, text, ..ExplainedRun::new(outcome.failure(), line) };
     run.write(&(heading + &explanation.text(None)), &explanation, output, directory);

@@ -1,12 +1,13 @@
 //! Finds the fewest faults, and then the fewest decisions, that still make a run fail.
 //!
 //! A tape lists the decisions with a non-default outcome, so a subset of it is a simpler run. The first steps remove
-//! whole [`faults`]. The runs of a Compose file are slow, so they get no others. Later steps remove ever smaller chunks
+//! whole [`faults`]. The runs of a Compose file are slow, so they get only those and the steps for [`threads`]. Later steps remove ever smaller chunks
 //! (Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", 2002), and lower the values that are
 //! left. The number of nodes and the durations are decisions too.
 
 mod faults;
 mod stalls;
+mod threads;
 
 use std::collections::BTreeSet;
 
@@ -36,6 +37,8 @@ pub(crate) struct Shrunk {
     pub(crate) rank: Rank,
     pub(crate) fault_count: usize,
     pub(crate) effects: Option<Effects>,
+    /// See [`Facts::delay_micros`](crate::campaign::replay_line::saved::Facts::delay_micros).
+    pub(crate) delay_micros: Option<u64>,
     /// Numbers of faults and of decisions before shrinking.
     pub(crate) faults_before: usize,
     pub(crate) choices_before: usize,
@@ -176,14 +179,18 @@ pub(crate) fn shrink(
         strategy: Strategy::Plain,
         effects: None,
         is_compose: false,
+        is_lone: false,
     };
     search.try_run(failed.clone(), usize::MAX).then_some(())?;
     let (faults_before, choices_before) = size(search.best());
     search.attempts = DIVERGENCE_ATTEMPTS;
+    search.merge_delays();
     search.drop_faults();
+    let is_lowered = search.lower_delays() && search.is_lone;
     let needed = (!search.is_over()).then_some(search.best().fault_count);
     if search.is_compose {
         search.drop_minor_faults();
+        search.drop_thread_decisions();
     } else {
         search.drop_decisions();
     }
@@ -194,7 +201,7 @@ pub(crate) fn shrink(
             search.is_over()
         };
     let Search { seed, runs, best, effects, is_compose, .. } = search;
-    let RunReport { tape, hash, failures, rank, fault_count, .. } = best?;
+    let RunReport { tape, hash, failures, rank, fault_count, code_sites, .. } = best?;
     assert!(fault_count <= faults_before, "shrinking must not make a story longer");
     Some(Shrunk {
         seed,
@@ -204,6 +211,7 @@ pub(crate) fn shrink(
         rank,
         fault_count,
         effects,
+        delay_micros: is_lowered.then_some(code_sites.delayed),
         faults_before,
         choices_before,
         runs,
@@ -212,6 +220,7 @@ pub(crate) fn shrink(
     })
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 struct Search<'a> {
     scenario: &'a dyn Scenario,
     seed: u64,
@@ -232,6 +241,7 @@ struct Search<'a> {
     strategy: Strategy,
     effects: Option<Effects>,
     is_compose: bool,
+    is_lone: bool,
 }
 
 impl Search<'_> {
@@ -263,6 +273,7 @@ impl Search<'_> {
             self.strategy = outcome.strategy;
             self.effects = outcome.summary.as_ref().map(effects_of);
             self.is_compose = outcome.is_compose();
+            self.is_lone = outcome.parts.is_lone();
             self.best = Some(outcome.report);
         }
         fails

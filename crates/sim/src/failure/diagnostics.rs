@@ -18,6 +18,8 @@ pub(crate) struct Diagnostics {
     pub(crate) mask: Mask,
     /// The last error that each node handled itself.
     pub(crate) last_errors: BTreeMap<NodeId, String>,
+    /// The nodes that have not ended in time, each with lines about its threads. Empty unless the events were kept.
+    pub(crate) hangs: BTreeMap<NodeId, Vec<String>>,
     /// The nodes that restart after an error. Their programs report a crash themselves.
     pub(crate) restarting: BTreeSet<NodeId>,
     /// The servers on which the run gives verdicts. A server whose main task has returned has a sentence about it.

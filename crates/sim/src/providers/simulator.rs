@@ -294,6 +294,25 @@ impl Simulator for NodeHandle {
         });
     }
 
+    fn has_delay_sites(&self) -> bool {
+        enter(self.world, |core| core.programs.sites.has_delays())
+    }
+
+    fn log_switch(&self, describe: &mut dyn FnMut() -> String) {
+        if enter(self.world, |core| core.programs.logs_switches) {
+            let text = describe();
+            enter(self.world, |core| core.kernel.incident(self.node, || Happened::Switched(text)));
+        }
+    }
+
+    fn log_hang(&self, describe: &mut dyn FnMut() -> Vec<String>) {
+        let Some(node) = self.node else { return };
+        if try_enter(self.world, |core| core.diagnostics.hangs.contains_key(&node)) == Some(true) {
+            let lines = describe();
+            enter(self.world, |core| core.diagnostics.hangs.entry(node).or_default().extend(lines));
+        }
+    }
+
     fn note_site(&self, site: u32, note: SiteNote) {
         enter(self.world, |core| {
             let is_on_server = self.node.is_some_and(|node| core.kernel.progress.can_crash(node));

@@ -33,6 +33,9 @@ pub(crate) const VARIANT: u32 = 2_012;
 pub(crate) const NEW_ENTROPY: u32 = 2_013;
 /// The services that a Compose file had when a line was saved, if it has others now.
 pub(crate) const MEMBERS: u32 = 2_014;
+/// The number of parts into which a run divides its total of delays, and whether it keeps the default order of threads.
+pub(crate) const DELAY_PARTS: u32 = 2_015;
+pub(crate) const PLAIN_ORDER: u32 = 2_016;
 /// The variables of `vary`.
 pub(crate) const SETTINGS: Range<u32> = 2_100..2_200;
 /// The first of the numbers of members.

@@ -27,7 +27,7 @@ pub(super) fn decisions(outcome: &Outcome) -> Vec<String> {
     for key in tape.keys().filter(|key| key.family == ChoiceFamily::Schedule) {
         *schedules.entry(node_of_decision(key.place)).or_default() += 1;
     }
-    if let Some(count) = schedules.remove(&None) {
+    if let Some(count) = schedules.remove(&None).filter(|_| !outcome.parts.is_lone()) {
         sentences.push(format!(
             "the order of ready tasks is changed by {}",
             counted(count, "decision", "decisions")

@@ -13,7 +13,7 @@ use crate::report::decisions::decisions;
 use crate::report::last_steps::last_steps;
 use crate::report::output::{NodeOutput, outputs};
 use crate::report::story::{Entry, changed_files_text, story_text};
-use crate::report::words::{excerpt, file_names, node_name, printable, seconds};
+use crate::report::words::{delay_text, excerpt, file_names, node_name, printable, seconds};
 use crate::run::request::Outcome;
 
 pub(crate) struct Explanation<'a> {
@@ -33,10 +33,16 @@ impl<'a> Explanation<'a> {
         let headline = failures.first().and_then(|it| Some(excerpt(it.to_string().lines().next()?)));
         let title =
             headline.map_or_else(|| format!("seed {seed}"), |headline| format!("seed {seed}: {headline}"));
+        let mut timeline = Timeline::of_outcome(&title, outcome);
+        for entry in timeline.story.iter_mut().filter(|_| outcome.parts.is_lone()) {
+            entry.text =
+                entry.text.replacen(&format!("on {}, ", node_name(&outcome.nodes, Some(NodeId(0)))), "", 1);
+        }
+        timeline.story.retain(|entry| !outcome.parts.is_lone() || !entry.nodes.is_empty());
         Self {
             outcome,
             failures,
-            timeline: Timeline::of_outcome(&title, outcome),
+            timeline,
             decisions: decisions(outcome),
             outputs: outputs(&outcome.report.faults),
             ends_early: false,
@@ -49,8 +55,8 @@ impl<'a> Explanation<'a> {
 
     /// The text for a terminal. If `again` is given, it may be called once to repeat the run for source lines.
     pub(crate) fn text(&self, again: Option<&dyn Fn(Keep) -> Outcome>) -> String {
-        if self.ends_early {
-            return self.failures_text();
+        if self.ends_early || self.outcome.parts.is_lone() {
+            return self.brief();
         }
         let mut text = story_text(&self.timeline.story) + &self.decisions_text();
         for (node, output) in &self.outputs {
@@ -66,12 +72,28 @@ impl<'a> Explanation<'a> {
             return self.failures_text();
         }
         let story = &self.timeline.story;
+        if self.outcome.parts.is_lone() {
+            return self.lone_text();
+        }
         let major: Vec<Entry> = story.iter().filter(|entry| !entry.is_minor()).cloned().collect();
         if major.iter().all(Entry::is_exit) || self.outcome.report.tape.len() <= FEW_DECISIONS {
             return self.masked(&story_text(story)) + &self.decisions_text() + &self.failures_text();
         }
         let minor = if major.len() < story.len() { "  minor faults: see the report\n" } else { "" };
         self.masked(&story_text(&major)) + minor + &self.failures_text()
+    }
+
+    /// The output of a test runner explains its failure better than one line can.
+    fn lone_text(&self) -> String {
+        let mut text = story_text(&self.timeline.story);
+        let sites = &self.outcome.report.code_sites;
+        if sites.faults.len() > 1 {
+            let _ = writeln!(text, "  these delays add up to {}", delay_text(sites.delayed));
+        }
+        text += &self.decisions_text();
+        let failure = self.failures.first().map(ToString::to_string).unwrap_or_default();
+        text.extend(self.outputs.values().map(|output| output.end_text(&failure)));
+        self.masked(&text) + &self.failures_text()
     }
 
     fn masked(&self, text: &str) -> String {
@@ -104,6 +126,10 @@ impl<'a> Explanation<'a> {
             if let Some(site) = self.site_of(failure) {
                 let _ = writeln!(text, "    checked at {site}");
             }
+        }
+        for (node, lines) in self.outcome.report.diagnostics.hangs.iter().filter(|(_, it)| !it.is_empty()) {
+            let _ = writeln!(text, "  threads of {}:", excerpt(node_name(&self.outcome.nodes, Some(*node))));
+            text.extend(lines.iter().map(|line| format!("    {}\n", excerpt(line))));
         }
         text
     }

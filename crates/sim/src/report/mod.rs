@@ -27,3 +27,4 @@ pub(crate) use words::counted;
 
 #[cfg(test)]
 mod tests;
+pub use words::delay_text;

@@ -71,6 +71,25 @@ impl<'a> NodeOutput<'a> {
         log
     }
 
+    /// The end of the output, as the program has printed it. If the line that the `failure` quotes is earlier, as above a dump
+    /// of stacks, the text begins shortly before that line.
+    pub(super) fn end_text(&self, failure: &str) -> String {
+        let error =
+            failure.rsplit(": ").next().unwrap_or_default().rsplit(" - ").next().filter(|it| !it.is_empty());
+        let quoted = error.and_then(|error| self.lines.iter().rposition(|line| line.text.contains(error)));
+        let end = quoted
+            .map_or(usize::MAX, |index| index.saturating_sub(LINES_MAX) + END_LINES_MAX)
+            .min(self.lines.len());
+        let start = end.saturating_sub(END_LINES_MAX);
+        let shown = &self.lines[start..end];
+        let heading = match self.lines.len() {
+            0 => String::new(),
+            1..=END_LINES_MAX => "  output:\n".to_owned(),
+            count => format!("  output, lines {} to {end} of {count}:\n", start + 1),
+        };
+        shown.iter().fold(heading, |text, line| text + "    " + &excerpt(line.text) + "\n")
+    }
+
     /// The last lines that differ in more than numbers, and the last warnings and errors before them.
     pub(super) fn last_lines(&self) -> Vec<LastLine<'a>> {
         let alone = |line: &Line<'a>| LastLine { line: *line, similar: 0, since: line.incident.time };
@@ -169,6 +188,8 @@ pub(super) fn readable(line: &str) -> String {
     parts.join(" ")
 }
 
+/// Enough for the traceback of one test.
+const END_LINES_MAX: usize = 32;
 const LINES_MAX: usize = 6;
 /// Maximum number of earlier warnings and errors.
 const ALARMS_MAX: usize = 3;

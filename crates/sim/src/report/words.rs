@@ -77,6 +77,13 @@ pub(super) fn excerpt(text: &str) -> String {
     printable(&format!("{head} .. {tail}"))
 }
 
+/// Such as "8 ms", for a number of microseconds.
+pub fn delay_text(micros: u64) -> String {
+    let text = format!("{:?}", std::time::Duration::from_micros(micros));
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(0));
+    format!("{number} {unit}")
+}
+
 /// `text` as one line, with spaces for tabs and with other control characters escaped.
 pub(super) fn printable(text: &str) -> String {
     crate::failure::escaped(&text.replace('\t', "    "))

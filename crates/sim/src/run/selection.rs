@@ -6,8 +6,9 @@ use std::time::Duration;
 use samestep_provider_traits::workload::Role;
 
 use crate::kernel::NodeId;
-use crate::random::choice::{ChoiceFamily, Choices, Tape};
-use crate::random::setup_sites::WITHOUT_FAULTS;
+use crate::providers::node_of_decision;
+use crate::random::choice::{ChoiceFamily, Choices, Tape, is_branched};
+use crate::random::setup_sites::{DELAY_PARTS, PLAIN_ORDER, WITHOUT_FAULTS};
 use crate::run::outline::quiet_time;
 use crate::run::request::Request;
 use crate::scenario::Test;
@@ -15,8 +16,10 @@ use crate::scenario::faults::chaos::Chaos;
 use crate::scenario::faults::plan::{Faults, Parts};
 use crate::scenario::faults::strategies::crash_point::CrashPoint;
 use crate::scenario::faults::strategy::Strategy;
+use crate::scenario::supervisor::Supervisor;
 use crate::scenario::version::Version;
 use crate::world::nodes::code_sites::CodeSites;
+use crate::world::nodes::delays::Delays;
 use crate::world::{WorldConfig, WorldState};
 
 /// The parts of a test that decide its faults.
@@ -34,6 +37,8 @@ pub(super) struct Selection {
     pub(super) has_faults: bool,
     /// Whether Linux gives its plain answers. A system that starts with those has a bug, if it fails with others.
     has_plain_answers: bool,
+    is_lone: bool,
+    delays: Option<Delays>,
     pub(super) crash_point: CrashPoint,
     /// The decisions so far.
     pub(super) setup_tape: Tape,
@@ -77,6 +82,7 @@ fn parts_of(test: &Test) -> Parts {
             .collect(),
         clusters: clusters.into_values().collect(),
         is_supervised: test.supervisor.is_some(),
+        delay_max: test.supervisor.as_ref().and_then(Supervisor::delay_max),
         has_disk_failures: test.supervisor.as_ref().is_some_and(|it| !it.disk_failures().is_empty()),
         settings: test.setting_counts.clone(),
         has_power_cuts,
@@ -107,7 +113,17 @@ impl Selector {
         let parts = Parts { is_short: length.is_some(), ..self.parts.clone() };
         let faults = chaos.clone().unwrap_or_else(Chaos::quiet).resolve(choices, self.version, &parts);
         let crash_point = CrashPoint::given(choices);
+        let delays = (faults.assignment.strategy == Strategy::Delays).then(|| Delays {
+            total: faults.assignment.variant,
+            parts: choices.given(ChoiceFamily::Setup, DELAY_PARTS),
+            has_plain_order: choices.given(ChoiceFamily::Setup, PLAIN_ORDER) > 0,
+            limits: parts.delay_limits(),
+        });
+        // Any run of such a test can serve as the survey for later delays.
+        let is_survey = request.is_survey && self.admitted().contains(&Strategy::Delays);
         Selection {
+            is_lone: parts.is_lone(),
+            delays: delays.or(is_survey.then(Delays::default)),
             chaos,
             faults,
             has_faults,
@@ -125,7 +141,9 @@ impl Selection {
     pub(super) fn strategy(&self, has_sites: bool) -> Strategy {
         match self.faults.assignment.strategy {
             _ if self.crash_point.call > 0 => Strategy::CrashPoint,
-            other if has_sites && other != Strategy::StallCrashes => Strategy::Stalls,
+            other if has_sites && !matches!(other, Strategy::StallCrashes | Strategy::Delays) => {
+                Strategy::Stalls
+            }
             other => other,
         }
     }
@@ -137,10 +155,18 @@ impl Selection {
 
     pub(super) fn world_config(&self, request: &Request) -> WorldConfig {
         let mut config = self.faults.configure(WorldConfig::new(request.seed));
-        config.defaulted = if self.has_plain_answers { &[ChoiceFamily::Setup] } else { request.defaulted };
+        let own: Option<&[ChoiceFamily]> = match self.delays {
+            Some(Delays { has_plain_order: true, .. }) => {
+                Some(&[ChoiceFamily::Setup, ChoiceFamily::Schedule, ChoiceFamily::Latency])
+            }
+            // A slow disk would be a delay outside of the total.
+            _ if self.is_lone => Some(&[ChoiceFamily::Setup, ChoiceFamily::Latency]),
+            _ => self.has_plain_answers.then_some(&[ChoiceFamily::Setup]),
+        };
+        config.defaulted = own.unwrap_or(request.defaulted);
         config.tape.clone_from(&request.tape);
         // Only decisions that are kept can be defaulted.
-        config.keeps_tape = request.keeps_tape || self.has_plain_answers;
+        config.keeps_tape = request.keeps_tape || own.is_some();
         config
     }
 
@@ -148,6 +174,9 @@ impl Selection {
     pub(super) fn configure(&self, core: &mut WorldState, request: &Request, has_containers: bool) {
         let mut site_faults = self.chaos.as_ref().map(Chaos::site_faults).unwrap_or_default();
         site_faults.crashes = self.faults.stall_crashes();
+        site_faults.delays = self.delays;
+        site_faults.stalls |= self.is_lone || self.delays.is_some();
+        core.programs.logs_switches = request.tape.as_ref().is_some_and(is_thread_race);
         core.programs.limit = request.limit;
         core.chaos_time = self.length.or(self.duration());
         core.programs.sites = CodeSites::new(request.seed, site_faults, request.is_survey);
@@ -159,4 +188,12 @@ impl Selection {
             core.kernel.choices.redraw(ChoiceFamily::Disk, request.disk_salt);
         }
     }
+}
+
+/// Whether a tape is shrunk, has decisions about threads, and has no fault of a node or a link.
+fn is_thread_race(tape: &Tape) -> bool {
+    use ChoiceFamily::{Event, Network, Node, Schedule};
+    !is_branched(tape)
+        && tape.keys().any(|key| key.family == Schedule && node_of_decision(key.place).is_some())
+        && tape.keys().all(|key| !matches!(key.family, Node | Event | Network))
 }

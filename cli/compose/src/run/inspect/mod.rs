@@ -107,6 +107,10 @@ pub(crate) fn find(plan: &Plan, service: &str) -> Result<usize> {
     let found = plan.containers.iter().position(|it| it.name == service || it.service.name == service);
     Ok(found.ok_or_else(|| {
         let names: Vec<&str> = plan.containers.iter().map(|it| it.name.as_str()).collect();
-        format!("the project has no service {service:?}: use one of {}", names.join(", "))
+        let problem = match service {
+            "" => "this option needs the name of a service".to_owned(),
+            _ => format!("the project has no service {service:?}"),
+        };
+        format!("{problem}: use one of {}", names.join(", "))
     })?)
 }

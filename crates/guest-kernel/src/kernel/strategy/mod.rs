@@ -56,6 +56,8 @@ pub struct Preemption {
 #[derive(Debug)]
 pub(super) struct Strategies {
     weights: Weights,
+    /// See [`NodeConfig::counts_delays`](crate::wire::NodeConfig::counts_delays).
+    pub(super) counts_delays: bool,
     pub(super) stalls: Stalls,
     pub(super) spins: Spins,
     /// Decisions about the next candidates.
@@ -68,6 +70,7 @@ impl Strategies {
     pub(super) fn new(seed: u64, has_chaos: bool) -> Self {
         Self {
             weights: Weights::new(seed),
+            counts_delays: false,
             stalls: Stalls::new(has_chaos),
             spins: Spins::default(),
             decisions: VecDeque::new(),
@@ -77,7 +80,7 @@ impl Strategies {
 
     pub(super) fn set(&mut self, strategy: Strategy) {
         self.weights.set_odds(strategy.odds);
-        self.stalls.set_enabled(strategy.has_stalls);
+        self.stalls.set_enabled(strategy.has_stalls && !self.counts_delays);
     }
 
     /// The thread has ended.
@@ -89,6 +92,12 @@ impl Strategies {
     /// `can_switch` says whether another thread is ready.
     pub(super) fn visit(&mut self, thread: ThreadId, visit: Visit, can_switch: bool, now: Duration) -> Plan {
         let stride_max = if visit.is_pause { spin::PAUSES_UNSEEN_MAX } else { spin::VISITS_UNSEEN_MAX };
+        // Only a visit that the kernel sees can have a delay.
+        let stride_max = if self.counts_delays {
+            stride_max.min(self.weights.dense_stride(visit.context))
+        } else {
+            stride_max
+        };
         let seen = self.weights.visit(visit.context, stride_max);
         Plan {
             skipped: seen.next_stride - 1,

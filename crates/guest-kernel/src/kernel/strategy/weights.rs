@@ -45,6 +45,11 @@ impl Weights {
         self.odds = odds;
     }
 
+    /// A stride that sees the first 16 visits of a context, and then ever fewer.
+    pub(super) fn dense_stride(&self, context: usize) -> u16 {
+        u16::try_from(1 + self.contexts.get(&context).map_or(0, |it| it.visits / 16)).unwrap_or(u16::MAX)
+    }
+
     pub(super) fn visit(&mut self, context: usize, stride_max: u16) -> Seen {
         let mut draw =
             |visits| self.odds.map_or(u64::MAX, |odds| next_candidate(visits, odds, &mut self.rng));

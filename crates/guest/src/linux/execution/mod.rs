@@ -1,6 +1,7 @@
 //! Runs of programs: a process does the work, and the node answers it.
 
 mod executable;
+mod hang;
 mod inputs;
 mod limits;
 mod lines;

@@ -13,7 +13,7 @@ use samestep_provider_traits::simulator::{self, Simulator};
 
 use super::inputs::{self, Inspected};
 use super::lines::{Lines, without_colours};
-use super::symbols::{CallSite, UNKNOWN_CALLER, call_site, identity, is_resumed_panic};
+use super::symbols::{CallSite, UNKNOWN_CALLER, call_site, identity, is_resumed_panic, own_frames};
 use crate::error::{RunError, WaitingThread};
 use crate::linux::advice::Advice;
 use crate::linux::erased::Providers;
@@ -126,9 +126,19 @@ has_prompt_workers: settings.service.has_prompt_workers,
                     let thread = name(&thread).to_owned();
                     return Err(self.fail(RunError::Panicked { thread, location, message }));
                 }
-                Report::Preempted { thread, stack } => self.providers.print_waits(&mut || {
-                    vec![format!("thread {:?} is preempted in {}", name(&thread), call_site(&stack).caller)]
-                }),
+                Report::Preempted { id, thread, stack } => {
+                    self.log_switch(&format!("thread {id} is preempted"), &stack);
+                    self.providers.print_waits(&mut || {
+                        vec![format!(
+                            "thread {:?} is preempted in {}",
+                            name(&thread),
+                            call_site(&stack).caller
+                        )]
+                    });
+                }
+                Report::Overtakes { id, other, stack } => {
+                    self.log_switch(&format!("thread {id} runs ahead of thread {other}"), &stack);
+                }
                 Report::Unwinding { id, thread, stack } => unwinding.push((id, thread, stack)),
                 Report::Panicked { id, thread, location, message } => {
                     unwinding.retain(|(other, ..)| *other != id);
@@ -342,6 +352,14 @@ vec![format!("io_uring {} {operation} {time:?} late", if is_after { "completes" 
         file
     }
 
+    fn log_switch(&self, event: &str, stack: &Stack) {
+        let mut describe = || match own_frames(stack, 1).pop() {
+            Some(frame) => format!("{event} in {frame}"),
+            None => format!("{event} at its start"),
+        };
+        self.simulator.iter().filter(|_| self.is_service).for_each(|it| it.log_switch(&mut describe));
+    }
+
     fn handle_unsupported(&self, call: String, errno: Errno, stack: &Stack) -> Result<(), RunError> {
         if self.fails_on_unsupported {
             return Err(self.fail(RunError::NotImplemented { call, caller: call_site(stack).caller }));
@@ -474,9 +492,9 @@ impl FailedOpen {
 }
 
 /// Finds the source lines of the threads, and replaces the address of each lock with a number.
-fn waiting_threads(blocked: Vec<BlockedThread>) -> Vec<WaitingThread> {
+pub(super) fn waiting_threads(blocked: Vec<BlockedThread>) -> Vec<WaitingThread> {
     let mut locks = vec![0];
-    let waiting = |BlockedThread { thread, stack, lock }| {
+    let waiting = |BlockedThread { thread, stack, lock, .. }| {
         let lock = locks.iter().position(|known| *known == lock).unwrap_or_else(|| {
             locks.push(lock);
             locks.len() - 1

@@ -10,6 +10,9 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use samestep_provider_traits::simulator::{self, Simulator};
+
+use super::hang::{HangWatch, describe};
 use super::inputs::Inspected;
 use super::limits::Limits;
 use super::member::{Interruption, Member};
@@ -24,9 +27,7 @@ use crate::linux::erased::Providers;
 use crate::linux::launcher::Process;
 use crate::linux::patch::Table;
 use crate::linux::sys::{self, Entry, OVERFLOW_EXIT_CODE, SIGNAL_EXIT_CODES};
-use crate::linux::wire::{
-    Answer, BlockedThread, Decision, Event, ExitReason, ProgramId, Reply, Report, SiteMode, Step, Turn,
-};
+use crate::linux::wire::{Answer, Decision, Event, ExitReason, ProgramId, Reply, Report, SiteMode, Step};
 use crate::settings::Main;
 
 struct Session {
@@ -41,6 +42,7 @@ struct Session {
     providers: Providers,
     /// The executable of the first program.
     inspected: Option<Arc<Inspected>>,
+    simulator: Option<Rc<dyn Simulator>>,
     rarity: Option<u32>,
     sdk: Option<Receiver>,
     sites: Option<Sites>,
@@ -69,6 +71,7 @@ pub(super) async fn run(main: Main<Entry>, inbox: Rc<Inbox>, mut locks: LockTabl
         let mut start = setup.prepare(&main, &settings, &mut member, container.as_deref(), &inbox).await?;
         start.node.locks = locks.take_change().unwrap_or_default();
         start.node.site_mode = sites.as_ref().map_or(SiteMode::Off, Sites::mode);
+        start.node.delay_sites = sites.as_ref().and_then(Sites::delay_sites);
         let table = member.inspected.as_ref().and_then(|file| file.table());
         Ok((Process::start(&start, table).map_err(RunError::Process)?, setup, start.program))
     };
@@ -95,6 +98,7 @@ pub(super) async fn run(main: Main<Entry>, inbox: Rc<Inbox>, mut locks: LockTabl
         inbox,
         providers,
         inspected,
+        simulator: simulator::current(),
         rarity: None,
         sdk,
         sites,
@@ -240,7 +244,8 @@ impl Session {
         awaits_locks: bool,
         is_stalled: bool,
     ) -> Wakeup {
-        let Self { members, setup, providers, inbox, locks, .. } = self;
+        let Self { members, setup, providers, inbox, locks, process, simulator, .. } = self;
+        let watch = HangWatch::new(process, simulator.as_deref());
         let next_kill = members.iter().filter_map(|(id, member)| Some((member.kill_time?, *id))).min();
         let mut events = pin!(setup.node.wait(deadline, awaits_sends));
         let mut kill = pin!(async {
@@ -248,7 +253,7 @@ impl Session {
             providers.time().sleep_until(time).await;
             Wakeup::Kill(id)
         });
-        poll_fn(|cx| {
+        let wakeup = poll_fn(|cx| {
             if let Some((job, slot)) = inbox.take_job() {
                 return Poll::Ready(Wakeup::Job(Box::new(job), slot));
             }
@@ -265,7 +270,9 @@ impl Session {
             }
             kill.as_mut().poll(cx)
         })
-        .await
+        .await;
+        watch.disarm();
+        wakeup
     }
 
     fn answer(&mut self, events: Vec<Event>) -> Answer {
@@ -401,14 +408,6 @@ return Reply::Decisions(vec![0; personality.decisions_ahead]);
             .values_mut()
             .find(|member| !member.is_command)
             .expect("a running kernel must have a program")
-    }
-}
-
-/// Asks a process that waits where its threads wait.
-fn describe(process: &mut Process) -> Vec<BlockedThread> {
-    match process.send(&Reply::Describe).and_then(|()| process.receive()) {
-        Ok(Turn { step: Step::Describe(threads), .. }) => threads,
-        _ => Vec::new(),
     }
 }
 

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use samestep_provider_traits::simulator::{self, Simulator, SiteAction, SiteHit, SiteNote, SitePlan};
 
 use super::{inputs, symbols};
-use crate::linux::wire::{Access, Hit, SharedSite, SiteFault, SiteMode, SiteReport};
+use crate::linux::wire::{Access, Hit, HitKind, SharedSite, SiteFault, SiteMode, SiteReport};
 
 pub(super) struct Sites {
     simulator: Rc<dyn Simulator>,
@@ -35,6 +35,12 @@ impl Sites {
             Some(SitePlan::Survey) => SiteMode::Survey,
             Some(SitePlan::Chosen(_)) => SiteMode::Chosen,
         }
+    }
+
+    /// See [`NodeConfig::delay_sites`](crate::linux::wire::NodeConfig::delay_sites).
+    pub(super) fn delay_sites(&self) -> Option<Vec<u32>> {
+        let plan = self.simulator.has_delay_sites().then(|| self.active_plan())??;
+        Some(if let SitePlan::Chosen(sites) = plan { sites.clone() } else { Vec::new() })
     }
 
     fn active_plan(&self) -> Option<&SitePlan> {
@@ -79,6 +85,8 @@ impl Sites {
                     self.simulator.note_site(site, SiteNote::Shared { is_store, is_atomic });
                 }
             }
+            SiteReport::Call(site) => self.simulator.note_site(site, SiteNote::Call),
+            SiteReport::Tested(site) => self.simulator.note_site(site, SiteNote::Tested),
             SiteReport::Race(site) => self.simulator.note_site(site, SiteNote::Race),
             SiteReport::Blocks(site) => self.simulator.note_site(site, SiteNote::Blocks),
         }
@@ -96,14 +104,23 @@ impl Sites {
 
 /// `None` in a run that records no stacks.
 fn describe(hit: &Hit, action: SiteAction) -> Option<String> {
-    let location = symbols::instruction(&hit.stack)?;
-    let split = if hit.is_split { " between a read and its write" } else { "" };
-    Some(match action {
-        SiteAction::Stall(time) => {
-            format!("thread {} stalls for {time:.0?}{split} in {location}", hit.thread)
-        }
-        SiteAction::Kill => format!("process {} is killed in {location}", hit.process),
-    })
+    let location = match hit.kind {
+        HitKind::Access | HitKind::Split => symbols::instruction(&hit.stack)?,
+        _ => symbols::own_frames(&hit.stack, 1).pop()?,
+    };
+    let SiteAction::Stall(time) = action else {
+        return Some(format!("process {} is killed in {location}", hit.process));
+    };
+    let time = if time.as_micros().is_multiple_of(100) { format!("{time:?}") } else { format!("{time:.0?}") };
+    let name = |number: u16| syscalls::Sysno::new(number.into()).map_or("a system call", |call| call.name());
+    let event = match hit.kind {
+        HitKind::Access | HitKind::Atomic(_) => format!("stalls for {time}"),
+        HitKind::Split => format!("stalls for {time} between a read and its write"),
+        HitKind::Start => format!("starts {time} late, after its creation"),
+        HitKind::BeforeCall(number) => format!("stalls for {time} before {}", name(number)),
+        HitKind::AfterCall(number) => format!("stalls for {time} after {}", name(number)),
+    };
+    Some(format!("thread {} {event} in {location}", hit.thread))
 }
 
 /// Limits the survey of a kernel that starts many processes.

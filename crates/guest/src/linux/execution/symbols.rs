@@ -32,9 +32,7 @@ pub(super) fn call_site(stack: &Stack) -> CallSite {
         return call_site_of_rust(&frames[below..]);
     }
     // In other languages, the program begins below the C library.
-    let index = frames
-        .iter()
-        .position(|frame| !["libc.so", "ld-linux"].iter().any(|it| frame.module.starts_with(it)));
+    let index = frames.iter().position(|frame| !frame.is_of_libc());
     let operation = index.and_then(|index| frames[..index].last()).map(|frame| frame.function.clone());
     let caller = index.map_or_else(|| UNKNOWN_CALLER.to_owned(), |index| frames[index].to_string());
     CallSite { operation: operation.unwrap_or_default(), caller }
@@ -49,7 +47,7 @@ pub(super) fn instruction(stack: &Stack) -> Option<String> {
     let first = frames.next()?;
     let is_own = |frame: &Frame| !frame.file.is_empty() && !frame.is_of_runtime();
     if is_own(&first) {
-        return Some(first.to_string());
+        return Some(first.brief());
     }
     let location = match (first.file.as_str(), first.function.as_str()) {
         ("", "") => first.module,
@@ -60,6 +58,30 @@ pub(super) fn instruction(stack: &Stack) -> Option<String> {
         Some(caller) => format!("{caller}, within {location}"),
         None => location,
     })
+}
+
+/// The innermost `count` frames of an executable's thread that are the program's own. If no such frame has a source line,
+/// returns the innermost frames outside of the C library. Empty if the stack was not recorded.
+pub(super) fn own_frames(stack: &Stack, count: usize) -> Vec<String> {
+    let Stack::Copy(stack) = stack else { return Vec::new() };
+    let directory = env::current_dir().unwrap_or_default();
+    let frames: Vec<Frame> = unwind::frames(stack, &directory).take(OWN_DEPTH_MAX).collect();
+    let filters: [fn(&Frame) -> bool; 4] = [
+        |it| {
+            !it.file.is_empty()
+                && !it.is_of_libc()
+                && !it.is_of_runtime()
+                && !it.is_of_library()
+                && !it.is_of_go_library()
+        },
+        |it| !it.is_of_libc() && !it.is_of_runtime() && !it.file.contains("/library/core/"),
+        |it| !it.is_of_libc(),
+        |_| true,
+    ];
+    let Some(is_shown) = filters.into_iter().find(|filter| frames.iter().any(filter)) else {
+        return vec!["code without a file".to_owned()];
+    };
+    frames.iter().filter(|it| is_shown(it)).take(count).map(Frame::brief).collect()
 }
 
 /// A text that differs between call sites.
@@ -193,6 +215,26 @@ impl Frame {
             || ["runtime.", "internal/"].iter().any(|package| self.function.starts_with(package))
     }
 
+    /// Leaves out a directory that exists only on the machine that built the program.
+    fn brief(&self) -> String {
+        match self.file.rsplit_once('/') {
+            Some((directory, name)) if directory.starts_with('/') && !Path::new(directory).exists() => {
+                Self { file: name.to_owned(), ..self.clone() }.to_string()
+            }
+            _ => self.to_string(),
+        }
+    }
+
+    fn is_of_libc(&self) -> bool {
+        ["libc.so", "ld-linux"].iter().any(|it| self.module.starts_with(it))
+    }
+
+    /// A package of Go's standard library has no dot in its path, and lies right below `src`.
+    fn is_of_go_library(&self) -> bool {
+        let package = self.function.split_once('.').map(|(package, _)| format!("/src/{package}/"));
+        self.file.starts_with('/') && package.is_some_and(|directory| self.file.contains(&directory))
+    }
+
     fn is_rust(&self) -> bool {
         self.file.contains(".rs:")
     }
@@ -231,6 +273,7 @@ impl std::fmt::Display for Frame {
 
 /// Each frame without debug information costs a search of all symbols.
 const CALLERS_MAX: usize = 12;
+const OWN_DEPTH_MAX: usize = 40;
 /// The functions of `sys` that answer a program or preempt it.
 const HANDLERS: [&str; 4] = ["on_trapped_call", "answer_direct_call", "on_time_used", "ask_test"];
 const SITE_HANDLER: &str = "on_illegal_instruction";

@@ -169,7 +169,14 @@ impl Module {
         let new = |name: Option<&str>, location: Option<addr2line::Location<'_>>| {
             let name = name.map(str::to_owned).or_else(|| symbol().map(str::to_owned));
             let function = name
-                .map(|name| format!("{:#}", backtrace::SymbolName::new(name.as_bytes())))
+                // The demangler takes a short name in C for a type.
+                .map(|name| {
+                    if name.starts_with('_') {
+                        format!("{:#}", backtrace::SymbolName::new(name.as_bytes()))
+                    } else {
+                        name
+                    }
+                })
                 .unwrap_or_default();
             let line = location.and_then(|it| Some((Path::new(it.file?), it.line?, it.column)));
             Frame::new(function, line, directory).within(&self.file.name(), address)
@@ -195,9 +202,18 @@ impl Module {
     fn describe_go(&self, address: u64, directory: &Path) -> Option<Frame> {
         let table = self.go?;
         let function = table.function_at(address)?;
-        let line = table.line(&function, address).map(|(file, line)| (Path::new(file), line, None));
+        // The code of a lock or an atomic is inlined. The line of its call comes just before it.
+        let mut earlier = (function.addresses.start..=address)
+            .rev()
+            .take(INLINED_BYTES_MAX)
+            .filter_map(|at| table.line(&function, at));
+        let own =
+            earlier.find(|(file, _)| !file.contains("/src/sync/") && !file.contains("/src/internal/sync/"));
+        let line =
+            own.or_else(|| table.line(&function, address)).map(|(file, line)| (Path::new(file), line, None));
         Some(Frame::new(function.name.to_owned(), line, directory).within(&self.file.name(), address))
     }
 }
 
+const INLINED_BYTES_MAX: usize = 64;
 const FRAMES_MAX: usize = 256;

@@ -7,7 +7,7 @@ use super::scheduler::{report_preemption, switch};
 use super::{current, handle_signals, with, with_kernel};
 use crate::linux::kernel::rings::Delay;
 use crate::linux::kernel::{Plan, Preemption, ThreadId, Visit};
-use crate::linux::wire::{Access, Decision, Hit, Reply, SiteFault, Step};
+use crate::linux::wire::{Access, Decision, Reply, Step};
 
 /// Asks the node for the strategy of this process. When this returns, the table has the sites of threads.
 pub(crate) fn choose_strategy() {
@@ -85,16 +85,6 @@ pub(crate) fn find_sites(path: &[u8], offsets: Range<u64>) -> Vec<Access> {
         match process.receive() {
             Reply::Sites(accesses) => accesses,
             reply => unreachable!("the node must answer with sites, not with {reply:?}"),
-        }
-    })
-}
-
-pub(crate) fn decide_hit(hit: Hit) -> Option<SiteFault> {
-    with(|process| {
-        process.send(Step::Hit(hit));
-        match process.receive() {
-            Reply::Fault(fault) => fault,
-            reply => unreachable!("the node must answer with a fault, not with {reply:?}"),
         }
     })
 }

@@ -117,6 +117,9 @@ fn before_operation(index: usize, site: Site, registers: &Interrupted) {
         if plan.ends_round && process::end_round(registers.read().fingerprint(), dispatch::calls) {
             skip(RECHECK_VISITS);
         }
+        if !visit.is_pause && !visit.is_bookkeeping {
+            process::delays::before_atomic(context);
+        }
         let preemption = plan.is_candidate.then(process::decide_preemption).flatten()?;
         let is_operation = matches!(site.kind, Kind::Atomic | Kind::Retry | Kind::Function);
         if preemption.is_after && is_operation && PENDING.get().is_none() {

@@ -118,9 +118,11 @@ impl Keeper<'_> {
         for run in &report.failed {
             headlines.entry(&run.cause).or_default().push(run.label.headline_of(&run.failures[0]));
         }
+        let is_lone = report.evidence.as_ref().is_some_and(|it| it.delay_micros.is_some());
         let mut causes = Vec::new();
         for run in report.failed.iter().filter(|run| run.is_first) {
-            let known_entry = entry_for(&run.failures[0], &run.label, &run.cause, &headlines[&run.cause]);
+            let known_entry = entry_for(&run.failures[0], &run.label, &run.cause, &headlines[&run.cause])
+                .filter(|_| !is_lone);
             let mut explained = ExplainedRun::new(Some(run.failure()), run.line());
             explained.saved = Some(run.saved().to_string());
             let is_shown = causes.len() < CAUSES_SHOWN_MAX;
@@ -131,7 +133,9 @@ impl Keeper<'_> {
             let is_added = !run.is_saved && is_shown;
             causes.push(Cause { known_entry, faults, is_added, ..Cause::new(explained, &run.cause, report) });
         }
-        for (cause, test) in report.other_tests.iter().filter(|(it, _)| !report.causes.contains_key(*it)) {
+        for (cause, test) in
+            report.other_tests.iter().filter(|(it, _)| !is_lone && !report.causes.contains_key(*it))
+        {
             let run = ExplainedRun::new(Some(&test.failure), test.replay.to_string());
             let known_entry = entry_for(&test.failure, &test.label, cause, &[]);
             causes.push(Cause { known_entry, ..Cause::new(run, cause, report) });

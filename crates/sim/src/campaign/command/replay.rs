@@ -150,7 +150,7 @@ pub(super) fn saved_line(replay: &Replay, outcome: &Outcome) -> Option<String> {
 pub(super) fn changes(saved: &Saved, outcome: &Outcome) -> Vec<Note> {
     let saved = saved.masked(outcome);
     let mut changes = saved.changes(outcome);
-    if !outcome.fits(saved.replay.config) {
+    if !outcome.fits(saved.replay.config) && !outcome.parts.is_lone() {
         changes.insert(
             "the services or their variables have changed since the failure, so this replay may differ from the saved run"
                 .to_owned(),

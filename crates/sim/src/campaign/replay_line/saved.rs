@@ -33,6 +33,9 @@ pub(crate) struct Facts {
     /// In hexadecimal digits.
     pub(crate) hash: String,
     pub(crate) faults: usize,
+    /// The least total of delays with which a lone command still failed, if shrinking has found that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) delay_micros: Option<u64>,
     /// A hash of the cause. Another release can give the same failure another one.
     pub(crate) cause: Option<String>,
     /// `None` in a line of release 0.1.1.
@@ -87,6 +90,7 @@ impl Facts {
             cause: outcome.cause().as_deref().map(hash_of_cause),
             effects: summary.map(effects_of),
             similar: None,
+            delay_micros: None,
             work: BTreeSet::new(),
             unshrunk: false,
             diverged: Some(matches!(outcome.failure(), Some(Failure::Divergence(_)))),
@@ -101,6 +105,7 @@ impl Facts {
     /// Takes the results of shrinking from the saved line that this run has repeated, if there is one.
     pub(crate) fn inherit(&mut self, saved: Option<&Self>) {
         self.work = saved.map(|it| it.work.clone()).unwrap_or_default();
+        self.delay_micros = saved.filter(|it| it.hash == self.hash).and_then(|it| it.delay_micros);
         self.unshrunk = saved.is_none_or(|it| it.unshrunk);
         // A rate belongs to the faults with which it was measured.
         let has_services =

@@ -13,7 +13,7 @@ use crate::campaign::replay_line::Replay;
 use crate::campaign::run_twice::compare_with_repetitions;
 use crate::failure::Failure;
 use crate::kernel::trace::Keep;
-use crate::report::{Explanation, FailureDirectory, counted};
+use crate::report::{Explanation, FailureDirectory, counted, delay_text};
 use crate::run::request::{Outcome, Request, Scenario};
 use disk_models::disk_model_text;
 
@@ -90,7 +90,12 @@ impl Parts {
 }
 
 pub(super) fn heading(run: &FailedRun) -> String {
-    let Some(shrunk) = &run.shrunk else { return format!("{}\n", run.name()) };
+    let need = match run.facts.as_ref().and_then(|facts| facts.delay_micros) {
+        None => String::new(),
+        Some(0) => "  this failure needs no delay\n".to_owned(),
+        Some(micros) => format!("  this failure needs a delay of {}\n", delay_text(micros)),
+    };
+    let Some(shrunk) = &run.shrunk else { return format!("{}\n{need}", run.name()) };
     let runs = counted(shrunk.runs as usize, "run", "runs");
     let faults = counted(shrunk.faults_before, "fault", "faults");
     let choices = format!(
@@ -101,8 +106,10 @@ pub(super) fn heading(run: &FailedRun) -> String {
     let change = match (shrunk.fault_count < shrunk.faults_before, shrunk.is_compose) {
         (true, true) => format!("shrunk from {faults} to {} in {runs}", shrunk.fault_count),
         (true, false) => format!("shrunk from {faults} to {} and {choices} in {runs}", shrunk.fault_count),
-        (false, true) => format!("with {faults} after {runs} of shrinking"),
-        (false, false) => format!("shrunk {choices} in {runs}"),
+        (false, true) if shrunk.fault_count > 0 || shrunk.tape.len() == shrunk.choices_before => {
+            format!("with {faults} after {runs} of shrinking")
+        }
+        (false, _) => format!("shrunk {choices} in {runs}"),
     };
     let end = match shrunk.fault_count {
         _ if shrunk.is_cut_short => ", stopped by a limit",
@@ -117,7 +124,7 @@ pub(super) fn heading(run: &FailedRun) -> String {
             counted(it.runs.into(), "similar run", "similar runs")
         )
     });
-    format!("{}, {change}{end}\n{}", run.name(), rate.unwrap_or_default())
+    format!("{}, {change}{end}\n{need}{}", run.name(), rate.unwrap_or_default())
 }
 
 /// Whether a search repeats the run to find source lines. A long run of executables costs seconds, and its threads

@@ -8,10 +8,13 @@
 //!
 //! If servers sync, some runs have stalls that end in a crash. These prefer the servers' locks.
 
+mod delays;
+
 use std::collections::BTreeMap;
 
+use samestep_provider_traits::simulator::{CALL_SITE_THREADS, FIRST_CALL_SITE};
+
 use crate::campaign::replay_line::Replay;
-use crate::campaign::search::GENERATION_FIRST;
 use crate::campaign::search::branches::index;
 use crate::failure::note::{Note, NoteKind};
 use crate::random::choice::{Tape, code_key, last_branch};
@@ -19,6 +22,7 @@ use crate::random::stream::Stream;
 use crate::run::RunReport;
 use crate::run::request::{Outcome, Request, Scenario};
 use crate::world::nodes::code_sites::{SitesSeen, StallCrashes};
+pub(super) use delays::{DelayAim, total_of_turn};
 
 pub(super) struct SiteCorpus {
     sites: BTreeMap<u32, Site>,
@@ -42,6 +46,10 @@ struct Site {
     /// The most hits that one run had.
     hits: u64,
     is_store: bool,
+    /// Set if it is the start or a system call of this thread.
+    thread: Option<u32>,
+    is_start: bool,
+    is_tested: bool,
     is_on_server: bool,
     is_atomic: bool,
     /// Whether a stall here has made a run invalid. It is not chosen again.
@@ -137,9 +145,9 @@ impl SiteCorpus {
     }
 
     /// One line on the depth of this search, if it has sites or has ended before its first survey.
-    pub(super) fn note(&self) -> Option<Note> {
+    pub(super) fn note(&self, first_runs: usize) -> Option<Note> {
         if self.has_executables && self.next_survey == 0 {
-            let text = format!("races inside executables, which need more than {GENERATION_FIRST} runs");
+            let text = format!("races inside executables, which need more than {first_runs} runs");
             return Some(NoteKind::NotTried.note(text));
         }
         let (hit, all) = (self.sites.values().filter(|site| site.has_had_fault).count(), self.sites.len());
@@ -240,6 +248,11 @@ impl SiteCorpus {
     pub(super) fn add_counts(&mut self, seen: &SitesSeen) {
         for (number, hits) in &seen.hits {
             let site = self.sites.entry(*number).or_default();
+            if seen.calls.contains(number) {
+                site.thread = Some(number % CALL_SITE_THREADS);
+                site.is_start = *number < FIRST_CALL_SITE + CALL_SITE_THREADS;
+            }
+            site.is_tested |= seen.tested.contains(number);
             site.is_store |= seen.stores.contains(number);
             if let Some(is_atomic) = seen.on_servers.get(number) {
                 site.is_on_server = true;

@@ -144,6 +144,7 @@ impl Campaign<'_> {
             if let Some(facts) = &mut run.facts {
                 facts.hash = format!("{:016x}", shrunk.hash);
                 facts.faults = shrunk.fault_count;
+                facts.delay_micros = shrunk.delay_micros;
                 facts.effects.clone_from(&shrunk.effects);
                 facts.unshrunk = is_stop_requested();
             }

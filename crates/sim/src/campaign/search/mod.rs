@@ -5,6 +5,7 @@ mod code_sites;
 mod combinations;
 mod explain;
 pub(crate) mod outlines;
+pub(crate) mod retries;
 mod saved;
 mod schedule;
 pub(crate) mod similar;
@@ -43,6 +44,7 @@ use crate::kernel::trace::Keep;
 use crate::random::stream::Stream;
 use crate::run::request::{Outcome, Request, Scenario, Source};
 use crate::scenario::faults::strategies::crash_point::{CrashPoint, KINDS};
+use crate::scenario::faults::strategy::Strategy;
 use crate::scenario::supervisor::evidence::Evidence;
 
 /// Runs the campaign.
@@ -247,12 +249,13 @@ impl Campaign<'_> {
             );
         }
         self.report.reach = self.schedule.corpora.features.reach();
+        let first_runs = self.first_generation();
         let sites = &mut self.schedule.corpora.sites;
         if sites.is_noticed {
             self.report.warnings.insert(NOTICED.to_owned(), NOTICED.to_owned());
         }
         if plan.branches && self.report.causes.is_empty() {
-            self.report.work.code_sites = sites.note();
+            self.report.work.code_sites = sites.note(first_runs);
         }
         for (cause, message) in std::mem::take(&mut sites.warnings) {
             if self.report.warnings.len() < WARNINGS_MAX {
@@ -279,14 +282,22 @@ impl Campaign<'_> {
 
     /// At most `count` runs that follow the first `made` ones.
     fn generation(&mut self, made: usize, count: usize) -> Vec<Replay> {
-        let size =
-            if made == 0 { GENERATION_FIRST } else { (made / 8).clamp(GENERATION_MIN, GENERATION_MAX) };
+        let size = if made == 0 {
+            self.first_generation()
+        } else {
+            (made / 8).clamp(GENERATION_MIN, GENERATION_MAX)
+        };
         let seeds: Vec<u64> = (made..made + size.min(count)).map(|number| self.seed(number)).collect();
         if self.needs_plain_seeds() {
             return seeds.into_iter().map(Replay::of_seed).collect();
         }
         self.schedule.corpora.sites.survey(self.scenario, made);
         self.schedule.generation(made, seeds.into_iter(), size / 2)
+    }
+
+    /// The number of runs before the first survey. Without a server, stalls are the main fault, so they come early.
+    fn first_generation(&self) -> usize {
+        if self.is_command && self.schedule.facts.admits(Strategy::Delays) { 2 } else { GENERATION_FIRST }
     }
 
     /// After a failure, a short search of a Rust test has only these, so that a seed alone reproduces a failed run.

@@ -133,6 +133,7 @@ impl Campaign<'_> {
             run.number.unwrap_or(self.report.runs),
             makes_runs,
             &mut self.fixes.ledger,
+            &Progress::start(&self.plan.name),
         );
         let work = self.system().work.clone();
         self.report.failed[index].facts.as_mut()?.work = work;

@@ -1,5 +1,6 @@
 //! All shares of a search. A release does not freeze them, because a replay line names its strategy.
 
+use super::code_sites::{DelayAim, total_of_turn};
 use super::outlines::Length::{self, Brief, Full, Middle};
 use super::schedule::{Corpora, Draft, Facts};
 use crate::scenario::faults::strategies::rare_step::RareStep;
@@ -143,8 +144,22 @@ pub(super) const ROWS: &[Row] = &[
         ..ROW
     },
     Row { strategy: Some(Strategy::Dense), command: [3, 3], lengths: &[Brief, Middle, Brief, Full], ..ROW },
+    // Without a server, three quarters of the runs have delays.
     Row {
+        strategy: Some(Strategy::Delays),
         applies: |facts| facts.has_sites,
+        command: [84, 84],
+        rust: [12, 9],
+        lengths: &[Middle, Brief, Brief, Middle, Full],
+        next: |corpora, facts, draft| {
+            let total = total_of_turn(draft.turn, facts.parts.delay_limits().total);
+            let aim = DelayAim { total, length: None, at_calls: draft.turn % 2 == 1, near: None };
+            corpora.sites.choose_delays(aim).map(|sites| draft.sites = sites)
+        },
+        ..ROW
+    },
+    Row {
+        applies: |facts| facts.has_sites && !facts.parts.is_lone(),
         command: [10, 12],
         rust: [12, 9],
         lengths: &[Middle, Brief, Brief, Middle, Full],
@@ -167,6 +182,7 @@ pub(super) const ROWS: &[Row] = &[
     },
     // A branch has the strategy and the length of the run that it continues.
     Row {
+        applies: |facts| !facts.parts.is_lone(),
         command: [4, 10],
         rust: [16, 12],
         next: |corpora, _, draft| corpora.branches.pop_front().map(|branch| draft.branch = Some(branch)),

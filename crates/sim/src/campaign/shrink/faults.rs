@@ -66,7 +66,7 @@ impl Search<'_> {
         }
     }
 
-    fn drop_noise(&mut self) {
+    pub(super) fn drop_noise(&mut self) {
         self.try_without(is_noise);
     }
 
@@ -123,7 +123,7 @@ fn fault_of(key: &ChoiceKey) -> Option<Fault> {
     }
 }
 
-fn is_noise(key: &ChoiceKey) -> bool {
+pub(super) fn is_noise(key: &ChoiceKey) -> bool {
     match key.family {
         ChoiceFamily::Setup => {
             matches!(key.place, PAIR_LATENCIES..STRENGTHS | SCHEDULE | LATENCY | FREEDOMS..)

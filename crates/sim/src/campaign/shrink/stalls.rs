@@ -8,12 +8,15 @@ use crate::random::choice::ChoiceKey;
 use crate::random::stream::{Stream, scale};
 use crate::run::RunReport;
 use crate::run::request::Request;
+use crate::scenario::faults::strategy::Strategy;
 use crate::world::nodes::code_sites::SiteFault;
 
 impl Search<'_> {
     /// The search adds stalls on its way. If it ends with more than it began with, it is undone.
     pub(super) fn isolate_stall(&mut self) {
-        if self.stalls().len() > if self.is_compose { STALLS_TO_BISECT } else { 0 } {
+        let few = if self.is_compose { STALLS_TO_BISECT } else { 0 };
+        // Many delays at one site would exceed their total.
+        if self.stalls().len() > few && self.strategy != Strategy::Delays {
             let mut least = (self.seed, self.best().clone());
             self.search_stall(&mut least);
             self.seed = least.0;
@@ -88,7 +91,7 @@ impl Search<'_> {
         self.fails(&self.run(&brief)) && self.try_run(request, usize::MAX)
     }
 
-    fn stalls(&self) -> &[SiteFault] {
+    pub(super) fn stalls(&self) -> &[SiteFault] {
         &self.best().code_sites.faults
     }
 }

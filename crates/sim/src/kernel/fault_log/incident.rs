@@ -58,6 +58,8 @@ pub(crate) enum Happened {
         action: SiteAction,
         text: String,
     },
+    /// A thread of an executable was preempted, or ran out of turn, as this sentence says.
+    Switched(String),
     /// A partition closed these links, each from the first node to the second.
     Partitioned {
         id: u64,

@@ -176,13 +176,15 @@ fn operation(incident: &Incident) -> Option<Entry> {
 }
 
 fn at_code_site(incident: &Incident, names: &Names<'_>) -> Option<Entry> {
-    let (Happened::AtCodeSite { action, text }, Some(node)) = (&incident.what, incident.node) else {
-        return None;
-    };
-    let entry = |kind| Entry::new(incident, kind, vec![node], format!("on {}, {text}", names.of(node)));
-    Some(match *action {
-        SiteAction::Stall(time) => Entry { until: Some(incident.time.after(time)), ..entry(Kind::Pause) },
-        SiteAction::Kill => entry(Kind::Fault),
+    let node = incident.node?;
+    let entry = |kind, text| Entry::new(incident, kind, vec![node], format!("on {}, {text}", names.of(node)));
+    Some(match &incident.what {
+        Happened::AtCodeSite { action: SiteAction::Stall(time), text } => {
+            Entry { until: Some(incident.time.after(*time)), ..entry(Kind::Pause, text) }
+        }
+        Happened::AtCodeSite { action: SiteAction::Kill, text } => entry(Kind::Fault, text),
+        Happened::Switched(text) => Entry { until: Some(incident.time), ..entry(Kind::Pause, text) },
+        _ => return None,
     })
 }
 

@@ -213,7 +213,7 @@ impl Chaos {
 
     pub(crate) fn site_faults(&self) -> Allowed {
         let stalls = self.kind != ChaosKind::Given && !self.without.contains(&FaultFamily::Pause);
-        Allowed { stalls, kills: self.has_process_kills, crashes: None }
+        Allowed { stalls, kills: self.has_process_kills, ..Allowed::default() }
     }
 
     /// Whether the test has not left out `family`.

@@ -33,6 +33,9 @@ impl Chaos {
         match strategy {
             Strategy::Plain => !is_swarm,
             Strategy::Dense => is_swarm,
+            Strategy::Delays => {
+                parts.is_supervised && !parts.has_servers && (parts.is_lone() || self.site_faults().stalls)
+            }
             Strategy::Bursts => is_swarm && parts.has_servers,
             Strategy::PowerCut => {
                 may_crash && self.is_datacenter() && parts.has_power_cuts && !parts.clusters.is_empty()
@@ -117,6 +120,7 @@ impl Chaos {
             Strategy::Plain
             | Strategy::Dense
             | Strategy::Stalls
+            | Strategy::Delays
             | Strategy::DiskFailure
             | Strategy::CrashPoint => return None,
             Strategy::Bursts => {

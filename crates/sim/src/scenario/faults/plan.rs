@@ -23,7 +23,8 @@ use crate::scenario::cluster::{Cluster, FaultStop};
 use crate::scenario::supervisor::Supervisor;
 use crate::scenario::version::Version;
 use crate::wall_clock::ClockConfiguration;
-use crate::world::nodes::code_sites::StallCrashes;
+use crate::world::nodes::code_sites::{STALL_MAX, StallCrashes};
+use crate::world::nodes::delays::{DelayLimits, micros};
 use crate::world::{SchedulePolicy, WorldConfig, enter};
 
 /// The parts of a test that decide its strategies.
@@ -41,6 +42,8 @@ pub(crate) struct Parts {
     pub(crate) settings: Vec<usize>,
     pub(crate) has_setup: bool,
     pub(crate) is_supervised: bool,
+    /// See [`Supervision::delay_max`](crate::scenario::supervisor::Supervision::delay_max).
+    pub(crate) delay_max: Option<Duration>,
     pub(crate) has_power_cuts: bool,
     pub(crate) has_disk_failures: bool,
     /// Whether the duration is only a part of the one that the test has set.
@@ -70,6 +73,18 @@ pub(crate) struct Faults {
 }
 
 impl Parts {
+    /// Whether the test is one command, whose only faults are thread orders and delays.
+    pub(crate) const fn is_lone(&self) -> bool {
+        self.delay_max.is_some()
+    }
+
+    /// Those of a Compose file are the limits of its other stalls.
+    pub(crate) fn delay_limits(&self) -> DelayLimits {
+        let [single, total] =
+            self.delay_max.map_or([STALL_MAX, STALL_MAX * 32], |time| [time; 2]).map(micros);
+        DelayLimits { single, total }
+    }
+
     /// All servers that faults may hit.
     pub(crate) fn servers(&self) -> impl Iterator<Item = NodeId> {
         self.clusters.iter().flatten().copied()

@@ -29,6 +29,8 @@ pub(crate) enum Strategy {
     NewAddress = 20,
     Restart = 21,
     SendKills = 22,
+    /// Stalls with a total, also at thread starts and system calls. The variant is the total in microseconds.
+    Delays = 23,
 }
 
 /// The strategy of one run. If the search has not put one on the tape, the seed draws it.
@@ -64,6 +66,7 @@ impl Strategy {
         (Self::NewAddress, "new-address"),
         (Self::Restart, "restart"),
         (Self::SendKills, "send-kills"),
+        (Self::Delays, "delays"),
     ];
 
     /// Whether it makes one thing fail. Its runs have no upgrade and no failure of a disk, which restart other servers.

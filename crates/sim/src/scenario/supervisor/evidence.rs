@@ -20,6 +20,9 @@ pub struct Evidence {
     pub(crate) assertions: usize,
     /// Number of runs in which a test command succeeded.
     pub(crate) command_runs: usize,
+    /// For a lone command, the largest total of delays that a run had, in microseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delay_micros: Option<u64>,
     /// All test commands.
     pub(crate) commands: BTreeMap<String, CommandSeen>,
     /// The servers that died by a signal before any fault, each with its number.
@@ -46,6 +49,7 @@ pub(crate) struct CommandSeen {
 #[expect(missing_docs, reason = "the messages describe them")]
 pub enum Doubt {
     NeverReady,
+    AlwaysFails,
     CutShort,
     NoCheck,
     NoDriver,
@@ -63,6 +67,7 @@ impl Evidence {
         add(&mut self.whole_runs, other.whole_runs);
         add(&mut self.command_runs, other.command_runs);
         self.assertions = self.assertions.max(other.assertions);
+        self.delay_micros = self.delay_micros.max(other.delay_micros);
         self.combinations.extend(other.combinations);
         for (name, runs) in other.checks {
             add(self.checks.entry(name).or_default(), runs);
@@ -128,6 +133,10 @@ impl fmt::Display for Doubt {
         f.write_str(match self {
             Self::NeverReady => {
                 "the system never became ready, so no fault was tried. The report of its start has the cause"
+            }
+            Self::AlwaysFails => {
+                "the test failed in every run. Either it is broken, or it lacks something on the simulated machine, such as a \
+                 database of the host, the internet, or files that --share can add"
             }
             Self::CutShort => {
                 "known failures ended almost all runs before their checks succeeded. Fix them, or avoid them with `x-samestep.faults`"

@@ -33,7 +33,7 @@ use crate::world::{WorldState, enter, registry};
 use output::{OutputReader, UsualOutput};
 use process::{Policy, Process, Role, State};
 use rules::{Rules, Stage};
-use violation::{Exit, Status, Violation};
+use violation::{Exit, Obstacle, Status, Violation};
 
 /// The settings of a Compose file that decide its verdicts.
 #[derive(Clone, Debug, Default)]
@@ -42,6 +42,8 @@ pub struct Supervision {
     pub services: Vec<Policy>,
     /// The member whose log has the course of the run.
     pub narrator: String,
+    /// Set if the only service is a command whose only faults are thread orders and delays. It limits their total in a run.
+    pub delay_max: Option<Duration>,
     /// The limit of each [`Stage`].
     pub timeout: Duration,
     /// Whether a call of `setup_complete` replaces the health checks of the start.
@@ -258,6 +260,10 @@ impl Supervisor {
         self.0.borrow_mut().branch = Some(OnBranch(Box::new(branch)));
     }
 
+    pub(crate) fn delay_max(&self) -> Option<Duration> {
+        self.0.borrow().settings.delay_max
+    }
+
     /// See [`Rules::ends_early`].
     pub(crate) fn ends_early(&self) -> bool {
         self.0.borrow().rules.ends_early()
@@ -267,6 +273,8 @@ impl Supervisor {
     pub fn begin_faults(&self, duration: Duration) {
         self.with_world(|inner, core, now| {
             core.disks.sync_all(&mut core.kernel);
+            // A short client could end before the other faults begin.
+            core.programs.sites.are_active |= core.programs.sites.has_delays();
             inner.rules.stage = Stage::Faults;
             inner.faults = Some((now, duration));
             inner.narrate(core, "the system is ready, and the workload begins");
@@ -405,7 +413,7 @@ impl Inner {
                 Ok(is_complete) => return Some(is_complete),
                 Err(found) => found,
             };
-            let records = violation.to_records();
+            let records = self.with_hangs(violation, core).to_records();
             // The system is whole without a client or a command, so the run can still find other bugs.
             let is_dispensable = |it: &&mut Process| {
                 matches!(it.policy.role, Role::Client | Role::Command) && !it.policy.is_awaited
@@ -426,6 +434,31 @@ impl Inner {
             }
         }
         None
+    }
+
+    /// Asks for the threads of a service or a test command that has not ended in time.
+    fn with_hangs(&mut self, violation: Violation, core: &mut WorldState) -> Violation {
+        let (name, obstacle) = match &violation {
+            Violation::Late { name, obstacle, .. } => (name, obstacle),
+            Violation::NotReady { obstacles, .. } if !obstacles.is_empty() => {
+                (&obstacles[0].0, &obstacles[0].1)
+            }
+            _ => return violation,
+        };
+        let Obstacle::Unended { last_words, .. } = obstacle else { return violation };
+        // The name of a test command ends with that of its service.
+        let index = self.settings.services.iter().position(|it| name.rsplit(' ').next() == Some(&it.name));
+        let node = index.filter(|_| core.kernel.trace.is_keeping()).map(|index| self.nodes[index]);
+        core.diagnostics.hangs.extend(node.map(|node| (node, Vec::new())));
+        let Some((_, timeout)) = self.settings.delay_max.and(self.faults) else { return violation };
+        // A failed test often leaves a thread or a socket behind, which keeps its runner from exiting.
+        let mut exit = Exit::new(Status::Code(1), None);
+        self.rules.processes[0]
+            .output
+            .iter_mut()
+            .for_each(|it| it.explain(&mut exit, &UsualOutput::default()));
+        let failed_test = exit.complaints.into_iter().find_map(|it| it.test.and(it.words));
+        Violation::Hang { failed_test, last_words: last_words.clone(), timeout }
     }
 
     /// The crash loop that explains why the client at `index` has given up with these `records`.
@@ -459,7 +492,9 @@ impl Inner {
     }
 
     fn narrate(&self, core: &mut WorldState, line: &str) {
-        core.kernel.record_note(self.narrator, OUTPUT, line);
+        if self.settings.delay_max.is_none() {
+            core.kernel.record_note(self.narrator, OUTPUT, line);
+        }
     }
 
     /// A server whose program has exited does not count as up in the measured work.

@@ -82,6 +82,7 @@ impl Supervisor {
     pub(crate) fn summary(&self, core: &WorldState, has_other_checks: bool) -> Summary {
         let inner = self.0.borrow();
         let mut evidence = inner.evidence();
+        evidence.delay_micros = inner.settings.delay_max.map(|_| core.programs.sites.seen.delayed);
         let values = &inner.settings.values;
         evidence.options.extend(values.iter().cloned());
         evidence.combinations.insert((0..values.len()).filter(|index| values[*index].1).collect());

@@ -57,6 +57,12 @@ pub(super) enum Violation {
         obstacles: Vec<(String, Obstacle)>,
         timeout: Duration,
     },
+    /// The only command of a test has not ended.
+    Hang {
+        failed_test: Option<String>,
+        last_words: Option<String>,
+        timeout: Duration,
+    },
     Late {
         name: String,
         obstacle: Obstacle,
@@ -167,6 +173,9 @@ impl Violation {
                 let keys: Vec<String> = obstacles.iter().map(|(name, obstacle)| obstacle.key(name)).collect();
                 format!("not ready {}", keys.join(" "))
             }
+            Self::Hang { failed_test, .. } => {
+                format!("hang {}", key_of_text(failed_test.as_deref().unwrap_or_default()))
+            }
             Self::Late { name, obstacle, .. } => obstacle.key(name),
         };
         let label =
@@ -263,6 +272,13 @@ impl fmt::Display for Violation {
             }
             Self::NotReady { timeout, .. } => {
                 write!(f, "{} (`x-samestep.timeout` is {timeout:?})", self.headline())
+            }
+            Self::Hang { failed_test: Some(words), .. } => {
+                write!(f, "the test hangs{}", quoted(" after: ", Some(words)))
+            }
+            Self::Hang { last_words, timeout, .. } => {
+                let words = quoted(LAST_OUTPUT, last_words.as_deref());
+                write!(f, "the test has not ended after {timeout:?} of simulated time (--timeout){words}")
             }
             Self::Late { name, obstacle, timeout } => {
                 write!(f, "{} (`x-samestep.timeout` is {timeout:?})", obstacle.after_healing(name))

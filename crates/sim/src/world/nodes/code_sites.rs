@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use samestep_provider_traits::simulator::{SiteAction, SiteHit, SiteNote, SitePlan};
 
+use super::delays::Delays;
 use crate::kernel::triggers::{Fired, Source};
 use crate::kernel::{Kernel, NodeId};
 use crate::random::choice::{ChoiceKey, Choices};
@@ -32,6 +33,8 @@ pub(crate) struct Allowed {
     pub(crate) stalls: bool,
     pub(crate) kills: bool,
     pub(crate) crashes: Option<StallCrashes>,
+    /// If set, each outcome is the length of a stall.
+    pub(crate) delays: Option<Delays>,
 }
 
 /// The stalls of a run that end in a crash, if their server has synced meanwhile. The numbers are variants on a tape.
@@ -59,10 +62,16 @@ pub(crate) struct SitesSeen {
     /// By site. A survey counts only those at which it sees shared data.
     pub(crate) hits: BTreeMap<u32, u64>,
     pub(crate) stores: BTreeSet<u32>,
+    /// The sites of thread starts and system calls.
+    pub(crate) calls: BTreeSet<u32>,
+    /// See [`SiteNote::Tested`].
+    pub(crate) tested: BTreeSet<u32>,
     /// The sites that a survey has seen on servers, each with whether it is an atomic instruction.
     pub(crate) on_servers: BTreeMap<u32, bool>,
     /// See [`SiteNote::Blocks`].
     pub(crate) blocking: Vec<u32>,
+    /// The total of the [delays](Delays).
+    pub(crate) delayed: u64,
     /// In the order of their times.
     #[serde(skip)]
     pub(crate) faults: Vec<SiteFault>,
@@ -80,6 +89,10 @@ impl CodeSites {
     pub(crate) fn new(seed: u64, allowed: Allowed, is_survey: bool) -> Self {
         let policy = (allowed.stalls || allowed.kills).then(|| Policy::draw(seed, allowed));
         Self { policy, allowed, is_survey, ..Self::default() }
+    }
+
+    pub(crate) const fn has_delays(&self) -> bool {
+        self.allowed.delays.is_some()
     }
 
     pub(crate) fn plan(&mut self, choices: &Choices) -> Option<SitePlan> {
@@ -110,9 +123,19 @@ impl CodeSites {
             && (policy.overlaps || !hit.is_during_stall)
             && (self.allowed.crashes.is_none() || (server.is_some() && has_rested));
         let Range { start, end } = policy.outcomes;
-        let draw = |random| if may_draw { start + scale(random, end - start) } else { 0 };
+        let (delays, spent) = (self.allowed.delays, self.seen.delayed);
+        let draw = |random| match delays {
+            _ if !may_draw => 0,
+            Some(delays) => delays.draw(random, spent),
+            None => start + scale(random, end - start),
+        };
         let (key, outcome) = kernel.choices.at_code_site(hit.site, draw);
+        let outcome = delays.map_or(outcome, |delays| delays.limit(outcome, spent));
         let action = match outcome {
+            1.. if delays.is_some() => {
+                self.seen.delayed += outcome;
+                SiteAction::Stall(Duration::from_micros(outcome))
+            }
             stall @ 1..KILL => SiteAction::Stall(STALL_MIN * (1 << (stall - 1))),
             // The crash of a node is the fault for its leaders.
             KILL if !hit.is_leader && self.allowed.kills => SiteAction::Kill,
@@ -139,6 +162,11 @@ impl CodeSites {
                 self.count_hit(site);
                 self.seen.stores.extend(is_store.then_some(site));
             }
+            SiteNote::Call => {
+                self.count_hit(site);
+                self.seen.calls.insert(site);
+            }
+            SiteNote::Tested => _ = self.seen.tested.insert(site),
             SiteNote::Race => {
                 let stall = self.seen.faults.iter_mut().rfind(|fault| fault.key.place == site);
                 stall.expect("a race must follow a stall").is_race = true;
@@ -178,7 +206,9 @@ impl Policy {
             2 => 8..KILL,
             _ => 11..KILL,
         };
-        Self { outcomes, overlaps: one_of_four() == 0, faults_max: STALLS_MAX }
+        // A short test can end while an idle thread has a long delay.
+        let overlaps = one_of_four() < if allowed.delays.is_some() { 3 } else { 1 };
+        Self { outcomes, overlaps, faults_max: STALLS_MAX }
     }
 }
 

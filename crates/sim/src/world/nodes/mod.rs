@@ -1,6 +1,7 @@
 //! The nodes of a world: whether they are up, paused or slow, and how often each has booted.
 
 pub(crate) mod code_sites;
+pub(crate) mod delays;
 pub(crate) mod programs;
 pub(crate) mod sdk;
 

@@ -15,6 +15,7 @@ use crate::random::stream::Stream;
 
 /// The programs of a world.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub(crate) struct Programs {
     /// Whether the run replays a line from before the ambient handle. Such a run has no ambient handle.
     pub(crate) is_legacy: bool,
@@ -32,6 +33,8 @@ pub(crate) struct Programs {
     pub(crate) late_restarts: usize,
     /// Whether a shutdown has gone on where replay lines before version 6 had a kill.
     pub(crate) has_waited_for_grace: bool,
+    /// Whether the story has each preemption. Only a shrunk run without other faults has few enough.
+    pub(crate) logs_switches: bool,
     pub(crate) sdk: Sdk,
     pub(crate) limit: Limit,
     /// The real time that the programs of each node have taken.

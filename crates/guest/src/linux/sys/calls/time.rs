@@ -131,7 +131,10 @@ pub(super) fn times(times: Ptr<[u64; 4]>) -> Result<u64, Errno> {
 pub(in crate::linux::sys) fn read_clock(clock: i32) -> Duration {
     process::note_idle_call();
     if personality().skips_time {
-        with_kernel(|kernel| kernel.node.clock.advance(Duration::from_micros(vdso::STEP_MICROS.into())));
+        with_kernel(|kernel| {
+            kernel.node.clock.advance(Duration::from_micros(vdso::STEP_MICROS.into()));
+            kernel.count_clock_call(process::current());
+        });
     }
     read_program_clock(clock)
 }

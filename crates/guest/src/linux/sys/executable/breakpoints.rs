@@ -113,6 +113,13 @@ fn survey(access: &Access, operand: &Operand, registers: &Registers) {
         is_store: matches!(access.kind, AccessKind::Write | AccessKind::Update),
         is_atomic: access.kind == AccessKind::Synchronize && access.second_argument.is_none(),
     };
+    if access.is_tested && with_kernel(|kernel| kernel.node.delay_sites.is_some()) {
+        process::report(Report::Site(SiteReport::Tested(access.site)));
+        // A goroutine can start late even if it shares no data.
+        if access.is_entry {
+            process::report(Report::Site(SiteReport::Shared(vec![site])));
+        }
+    }
     let sites = if operand.reach == Reach::Processes {
         vec![site]
     } else {

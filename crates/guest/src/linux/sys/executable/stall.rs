@@ -1,13 +1,12 @@
 //! The fault at a code site: its thread stalls, or its process is killed.
 
 use std::ptr;
-use std::time::Duration;
 
 use super::trap;
 use crate::linux::kernel::Exit;
-use crate::linux::process::{self, with_kernel};
+use crate::linux::process::{self, delays, with_kernel};
 use crate::linux::sys::machine::memory;
-use crate::linux::wire::{Access, AccessKind, Hit, Report, SiteFault, SiteReport};
+use crate::linux::wire::{Access, AccessKind, HitKind, Report, SiteFault, SiteReport};
 
 /// The state of a thread after a fault.
 #[derive(Clone, Copy)]
@@ -19,18 +18,14 @@ pub(super) enum Position {
 
 /// Asks the node about a hit, and injects its fault, if it has one.
 pub(super) fn decide(access: &Access, operand: u64) -> Option<Position> {
-    let stack = process::recorded_stack();
-    let hit = with_kernel(|kernel| Hit {
-        site: access.site,
-        is_during_stall: !kernel.node.stalls.is_empty(),
-        process: kernel.process.id,
-        thread: process::current().number(),
-        is_leader: kernel.is_leader(kernel.process.id),
-        is_split: access.kind == AccessKind::Update && kernel.node.identity.cpu_count > 1,
-        stack,
-    });
-    let is_split = hit.is_split;
-    let fault = process::decide_hit(hit)?;
+    // The start of an interpreter would use up the delays of a run.
+    if with_kernel(|kernel| kernel.node.delay_sites.is_some() && !kernel.has_several_threads()) {
+        return None;
+    }
+    let is_split =
+        access.kind == AccessKind::Update && with_kernel(|kernel| kernel.node.identity.cpu_count > 1);
+    let kind = if is_split { HitKind::Split } else { HitKind::Access };
+    let fault = delays::decide_hit(access.site, kind, process::current())?;
     trap::charge_clock_reads();
     let SiteFault::Stall(time) = fault else {
         with_kernel(|kernel| kernel.kill_process(kernel.process.id, Exit::Signal(SIGKILL)));
@@ -39,7 +34,7 @@ pub(super) fn decide(access: &Access, operand: u64) -> Option<Position> {
     // A lock looks the same after another thread has held it, but the data beside it often differs.
     let length = if access.kind == AccessKind::Synchronize { GUARDED_BYTES } else { access.length.into() };
     let before = memory::read(operand, length);
-    sleep(access.site, time);
+    delays::sleep(access.site, time);
     if memory::read(operand, length) == before {
         return Some(Position::BeforeInstruction);
     }
@@ -66,22 +61,6 @@ pub(super) fn end_if_blocking() {
     if !stalls.is_empty() {
         process::end_stuck();
     }
-}
-
-/// A thread that has lost its CPU does not get it back by a signal.
-fn sleep(site: u32, time: Duration) {
-    with_kernel(|kernel| kernel.node.stalls.insert(process::current(), site));
-    let end = with_kernel(|kernel| kernel.clocks().monotonic) + time;
-    let rest = || {
-        with_kernel(|kernel| {
-            let rest = end.saturating_sub(kernel.clocks().monotonic);
-            (!rest.is_zero() && !kernel.thread(process::current()).signals.is_killed).then_some(rest)
-        })
-    };
-    while let Some(rest) = rest() {
-        process::stall(rest);
-    }
-    with_kernel(|kernel| kernel.node.stalls.remove(&process::current()));
 }
 
 const SIGKILL: u8 = 9;

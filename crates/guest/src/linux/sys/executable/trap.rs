@@ -11,7 +11,7 @@ use rustix::process::{Signal, getpid, kill_process};
 use super::{breakpoints, debugger, spin};
 use crate::linux::kernel::UPTIME_AT_START;
 use crate::linux::patch::{Kind, Site, random};
-use crate::linux::process::with_kernel;
+use crate::linux::process::{current, delays, with_kernel};
 use crate::linux::sys::calls::{self, SignalInfo};
 use crate::linux::sys::dispatch::{self, WATCHDOG_MASK};
 use crate::linux::sys::machine::context::{self, Context, UserContext};
@@ -48,9 +48,10 @@ pub(super) fn return_to_program() -> ! {
 
 /// Lets the running thread continue. Its signals wait for its next entry.
 pub(super) fn return_without_signals() -> ! {
-    let (clocks, site_mode) = with_kernel(|kernel| (kernel.clocks(), kernel.node.site_mode));
+    let (clocks, site_mode, wants_call) =
+        with_kernel(|kernel| (kernel.clocks(), kernel.node.site_mode, kernel.wants_clock_call(current())));
     breakpoints::update(site_mode);
-    vdso::show(clocks.wall, clocks.monotonic + UPTIME_AT_START);
+    vdso::show(clocks.wall, clocks.monotonic + UPTIME_AT_START, wants_call);
     context::with(|context| context.user.stack = fibers::signal_stack());
     resume()
 }
@@ -102,7 +103,9 @@ extern "C" fn handle(signal: i32, info: &SignalInfo, user: &UserContext, thread_
         dispatch::in_kernel_without_call(charge_clock_reads);
     }
     match signal {
-        libc::SIGSYS => dispatch::in_kernel(|| answer_call(registers)),
+        libc::SIGSYS => dispatch::in_kernel(|| {
+            delays::around_call(registers.read().get(libc::REG_RAX).cast_signed(), || answer_call(registers));
+        }),
         libc::SIGPROF => {
             dispatch::in_kernel_without_call(|| spin::tick(was_stepping));
             resume()

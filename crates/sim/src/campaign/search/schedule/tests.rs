@@ -19,7 +19,7 @@ fn search(clusters: &[&[u32]], master_seed: u64) -> Vec<Replay> {
     let mut schedule = Schedule::new(master_seed, Some(Starts::new(master_seed, &[])), lengths);
     let is_admitted = |strategy: &Strategy| match strategy {
         Strategy::Chain | Strategy::AimedChain | Strategy::RestartChain => clusters[0].len() > 2,
-        other => *other != Strategy::DiskFailure,
+        other => !matches!(other, Strategy::DiskFailure | Strategy::Delays),
     };
     let facts = &mut schedule.facts;
     facts.admitted = Strategy::ALL.iter().map(|(strategy, _)| *strategy).filter(is_admitted).collect();

@@ -40,6 +40,10 @@ impl Kind {
         Self { assignment, has_stalls: request.has_code_sites(), length: request.outline.length, settings }
     }
 
+    pub(super) fn has_delays(&self) -> bool {
+        self.has_stalls && self.assignment.is_some_and(|it| it.strategy == Strategy::Delays)
+    }
+
     /// Follows the target to its node in a system with other services.
     pub(super) fn moved(mut self, current: impl Fn(NodeId) -> Option<NodeId>) -> Self {
         if let Some(assignment) = self.assignment.as_mut().filter(|it| it.strategy.has_target()) {
@@ -64,6 +68,12 @@ impl Kind {
         let with = |assignment| Self { assignment: Some(assignment), ..self.clone() };
         let aimed: Vec<Self> = story.aimed(system).into_iter().map(with).collect();
         let own = vec![self.clone()];
+        if system.admitted.contains(&Strategy::Delays) && story.is_of_threads() {
+            let mut delayed = Self { has_stalls: true, ..with(Assignment::new(Strategy::Delays)) };
+            delayed.settings.remove(&key(WITHOUT_FAULTS));
+            // A sleep hides a race from all runs without delays.
+            return if self.has_delays() { own } else { vec![self.clone(), delayed] };
+        }
         let Some(assignment) = self.assignment else {
             return if self.has_stalls { own } else { in_turn(&aimed, &own) };
         };

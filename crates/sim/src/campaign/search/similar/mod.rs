@@ -13,6 +13,7 @@ pub(crate) mod system;
 
 use std::ops::ControlFlow;
 
+use crate::campaign::progress::Progress;
 use crate::campaign::replay_line::Replay;
 use crate::campaign::replay_line::rate::Rate;
 use crate::campaign::replay_line::saved::{Facts, Saved, key_of_message};
@@ -37,6 +38,9 @@ pub(crate) struct Similar<'a> {
     /// The runs have these in turn.
     kinds: Vec<Kind>,
     has_faults: bool,
+    /// The limit on the total of delays in a run, in microseconds.
+    delay_max: u64,
+    is_lone: bool,
     /// The saved message without its values.
     key: String,
     is_idle: bool,
@@ -129,6 +133,8 @@ impl<'a> Similar<'a> {
             config: Version::with_date_of(system.config, saved.replay.config),
             kinds: own.mix(&story, then.faults, system),
             has_faults: then.faults > 0,
+            delay_max: system.parts.delay_limits().total,
+            is_lone: system.parts.is_lone(),
             key: key_of_message(&saved.message),
             is_idle: !then.work.is_subset(&system.work),
             story,
@@ -143,6 +149,7 @@ impl<'a> Similar<'a> {
         found_in: usize,
         makes_runs: bool,
         ledger: &mut Ledger,
+        progress: &Progress,
     ) -> Option<Rate> {
         let mut sampler =
             Sampler::new(self, ledger, found_in + 1, if makes_runs { RATE_RUNS_MAX } else { 0 });
@@ -159,6 +166,7 @@ impl<'a> Similar<'a> {
                 );
                 ControlFlow::Continue(())
             });
+            progress.report_saved("similar runs", (round * ROUND).min(RATE_RUNS_MAX), RATE_RUNS_MAX);
             if flow.is_break() || is_precise(rate) || (makes_runs && !is_worth_more_runs(rate, round * ROUND))
             {
                 break;
@@ -175,9 +183,15 @@ impl<'a> Similar<'a> {
         ledger: &mut Ledger,
         on_run: impl Fn(usize, usize),
     ) -> (Recheck, Option<(Replay, Outcome)>) {
+        // The usual wrong fix of a test is a longer sleep, which makes its failure much rarer.
+        let effort = match effort {
+            Effort::Needed(1..) if self.is_lone => Effort::Exactly(RUNS_MAX),
+            other => other,
+        };
         let (Effort::Needed(budget) | Effort::Exactly(budget)) = effort;
         let mut sampler = Sampler::new(self, ledger, 0, budget);
         sampler.probes_max = match self.rate.and_then(Rate::runs_needed).unwrap_or(usize::MAX) {
+            _ if self.kinds[0].has_delays() => RUNS_MIN,
             needed if needed > RUNS_MAX && self.kinds[0].has_stalls => RUNS_MAX / 2,
             needed if needed > RUNS_MIN && self.has_faults => PROBES,
             _ => 0,

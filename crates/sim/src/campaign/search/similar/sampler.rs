@@ -2,14 +2,17 @@
 
 use std::ops::ControlFlow;
 
+use samestep_provider_traits::simulator::FIRST_CALL_SITE;
+
 use super::kind::Kind;
 use super::ledger::{Entry, Ledger};
 use super::{ROUND, Similar};
 use crate::campaign::parallel::run_in_order;
 use crate::campaign::replay_line::Replay;
-use crate::campaign::search::code_sites::SiteCorpus;
+use crate::campaign::search::code_sites::{DelayAim, SiteCorpus};
 use crate::failure::limit::is_stop_requested;
-use crate::random::choice::{Tape, code_key};
+use crate::random::choice::{Tape, code_key, is_branched};
+use crate::random::setup_sites::{DELAY_PARTS, VARIANT, key};
 use crate::random::stream::Stream;
 use crate::run::outline::Outline;
 use crate::run::request::Outcome;
@@ -99,6 +102,10 @@ impl<'a> Sampler<'a> {
             let sites = match kind.assignment.map(|it| it.strategy) {
                 _ if !kind.has_stalls || !self.sites().has_sites() => None,
                 Some(Strategy::StallCrashes) => self.sites().choose_with_crashes().map(|(_, sites)| sites),
+                Some(Strategy::Delays) => {
+                    let aim = self.delay_aim(self.drawn / self.similar.kinds.len());
+                    self.sites().choose_delays(DelayAim { near: None, ..aim })
+                }
                 _ => self.sites().choose(),
             };
             Slot::New(Some(kind.clone()), self.new_run(kind, sites.unwrap_or_default()))
@@ -118,6 +125,16 @@ impl<'a> Sampler<'a> {
     fn probe(&mut self) -> Option<Replay> {
         let Similar { saved, kinds, .. } = self.similar;
         let (outline, tape) = Outline::split(saved.tape.clone());
+        if kinds[0].has_delays() {
+            let aim = self.delay_aim(self.probes);
+            let length = if self.probes < PROBES_OF_SAVED_LENGTH {
+                aim.length
+            } else {
+                Some(aim.total >> (2 * (self.probes % 3)))
+            };
+            let sites = self.sites().choose_delays(DelayAim { length, ..aim })?;
+            return Some(self.new_run(&kinds[0], sites));
+        }
         if kinds[0].has_stalls {
             let count = 2 << (self.probes % 4);
             let sites = self.sites().near(&tape?, count)?;
@@ -127,13 +144,43 @@ impl<'a> Sampler<'a> {
         Some(Replay { tape: Outline { start: Some(start), ..outline }.join(tape), ..*saved })
     }
 
+    /// Most turns have delays like the saved ones, but twice as long. The others have any delays up to the limit.
+    fn delay_aim(&self, turn: usize) -> DelayAim {
+        let Similar { saved, kinds, delay_max: total, .. } = self.similar;
+        let tape = saved.tape.clone().filter(|_| kinds[0].has_delays()).unwrap_or_default();
+        let stalls: Vec<_> = tape.range(code_key(0)..).collect();
+        let near = turn.checked_rem(stalls.len()).map(|index| stalls[index].0.place);
+        let length = if is_branched(&tape) {
+            tape.get(&key(VARIANT))
+                .zip(tape.get(&key(DELAY_PARTS)))
+                .and_then(|(total, parts)| total.checked_div(*parts))
+        } else {
+            stalls.iter().map(|(_, length)| length.saturating_mul(2).max(DELAY_MIN)).max()
+        };
+        let length = length.filter(|_| turn % 3 < 2);
+        let at_calls = length.and(near).map_or(turn.is_multiple_of(2), |site| site >= FIRST_CALL_SITE);
+        DelayAim { total: *total, length, at_calls, near }
+    }
+
     fn sites(&mut self) -> &mut SiteCorpus {
-        let Similar { scenario, saved, .. } = self.similar;
+        let Similar { scenario, saved, kinds, .. } = self.similar;
         let sites = self.sites.get_or_insert_with(|| {
             let mut plain = saved.clone();
             plain.tape.iter_mut().for_each(|tape| tape.retain(|key, _| *key < code_key(0)));
             let mut sites = SiteCorpus::new(saved.seed);
-            sites.learn(&plain, &scenario.run(&plain.request()).report);
+            // A survey needs a run that passes, and a race can fail without stalls.
+            let others = (0..SURVEY_SEEDS).map(|seed| Replay {
+                seed,
+                tape: kinds[kinds.len() - 1].tape(Tape::new()),
+                ..*saved
+            });
+            for run in [plain].into_iter().chain(others) {
+                let report = scenario.run(&run.request()).report;
+                sites.learn(&run, &report);
+                if report.failures.is_empty() && report.code_sites.boots > 0 {
+                    break;
+                }
+            }
             sites
         });
         sites.survey(*scenario, self.drawn.max(ROUND));
@@ -154,3 +201,9 @@ impl<'a> Sampler<'a> {
         Sample { entry, is_probe: kind.is_none(), run: Some(run) }
     }
 }
+
+/// In microseconds.
+const DELAY_MIN: u64 = 200;
+/// Later probes have long delays, which outlast an added sleep.
+const PROBES_OF_SAVED_LENGTH: usize = 4;
+const SURVEY_SEEDS: u64 = 4;

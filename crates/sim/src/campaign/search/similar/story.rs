@@ -39,6 +39,11 @@ impl Story {
         Self(hits)
     }
 
+    /// Whether it has no other faults than stalls.
+    pub(super) fn is_of_threads(&self) -> bool {
+        self.0.iter().all(|hit| hit.effect == Effect::Stall)
+    }
+
     /// Whether a run with these `effects` has had each kind of fault of the story.
     pub(super) fn is_tried_by(&self, effects: &[(NodeId, Effect)]) -> bool {
         self.0.iter().all(|hit| {

@@ -87,6 +87,7 @@ pub(crate) fn clone(
         child_word.write(before)?;
     }
     (fibers::hooks().add_thread)(spawned?, kind == THREAD);
+    process::delays::plan_start(spawned?);
     if flags.has(CLONE_PARENT_SETTID) {
         let _ignored_by_linux = parent_word.write(number);
     }

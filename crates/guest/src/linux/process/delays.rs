@@ -1,0 +1,171 @@
+//! Stalls a thread at its start, around a system call, or before an atomic operation, as a loaded machine can.
+//!
+//! These sites need no breakpoint. The calls of each thread are sites of their own, so a change of the schedule moves
+//! few of their hits.
+
+use std::time::Duration;
+
+use samestep_provider_traits::simulator::{CALL_SITE_THREADS, FIRST_CALL_SITE};
+
+use super::{current, recorded_stack, report, stall, with, with_kernel};
+use crate::linux::kernel::ThreadId;
+use crate::linux::wire::{Hit, HitKind, Reply, Report, SharedSite, SiteFault, SiteMode, SiteReport, Step};
+
+/// Runs `call`, the system call with this number, with a possible delay on each side.
+pub(crate) fn around_call(number: i64, call: impl FnOnce()) {
+    let is_site = with(|process| process.kernel.node.delay_sites.is_some()) && !LOCAL_CALLS.contains(&number);
+    let Some(short) = u16::try_from(number).ok().filter(|it| is_site && *it < CALLS) else { return call() };
+    let has_rivals = || with(|process| process.kernel.has_concurrent_work());
+    if has_rivals() {
+        maybe_stall(HitKind::BeforeCall(short));
+    }
+    let is_killed = || with(|process| process.kernel.thread(current()).signals.is_killed);
+    // Another thread can end the process during the stall. The call then never happens.
+    if is_killed() {
+        return;
+    }
+    call();
+    if (TIMED_WAITS.contains(&number) || has_rivals()) && !is_killed() {
+        maybe_stall(HitKind::AfterCall(short));
+    }
+}
+
+/// `context` is [`Visit::context`](crate::linux::kernel::Visit::context).
+pub(crate) fn before_atomic(context: usize) {
+    if with(|process| process.kernel.node.delay_sites.is_some() && process.kernel.has_several_threads()) {
+        maybe_stall(HitKind::Atomic(u32::try_from(context).unwrap_or(0)));
+    }
+}
+
+/// Decides whether a thread that the calling one has created starts late.
+pub(crate) fn plan_start(thread: ThreadId) {
+    if let Some(delay) = decide(HitKind::Start, thread) {
+        with_kernel(|kernel| kernel.node.late_starts.insert(thread, delay));
+    }
+}
+
+/// The calling thread is new.
+pub(crate) fn await_start() {
+    if let Some((site, time)) = with(|process| process.kernel.node.late_starts.remove(&current())) {
+        sleep(site, time);
+    }
+}
+
+/// Asks the node about the hit of a chosen site.
+pub(crate) fn decide_hit(site: u32, kind: HitKind, thread: ThreadId) -> Option<SiteFault> {
+    let stack = recorded_stack();
+    let hit = with_kernel(|kernel| Hit {
+        site,
+        is_during_stall: !kernel.node.stalls.is_empty() || !kernel.node.late_starts.is_empty(),
+        process: kernel.process.id,
+        thread: thread.number(),
+        is_leader: kernel.is_leader(kernel.process.id),
+        kind,
+        stack,
+    });
+    with(|process| {
+        process.send(Step::Hit(hit));
+        match process.receive() {
+            Reply::Fault(fault) => fault,
+            reply => unreachable!("the node must answer with a fault, not with {reply:?}"),
+        }
+    })
+}
+
+/// A thread that has lost its CPU does not get it back by a signal.
+pub(crate) fn sleep(site: u32, time: Duration) {
+    with_kernel(|kernel| kernel.node.stalls.insert(current(), site));
+    let end = with_kernel(|kernel| kernel.clocks().monotonic) + time;
+    let rest = || {
+        with_kernel(|kernel| {
+            let rest = end.saturating_sub(kernel.clocks().monotonic);
+            (!rest.is_zero() && !kernel.thread(current()).signals.is_killed).then_some(rest)
+        })
+    };
+    while let Some(rest) = rest() {
+        stall(rest);
+    }
+    with_kernel(|kernel| kernel.node.stalls.remove(&current()));
+}
+
+fn maybe_stall(kind: HitKind) {
+    if let Some((site, time)) = decide(kind, current()) {
+        sleep(site, time);
+    }
+}
+
+/// Returns the site and its delay, if this hit has one.
+fn decide(kind: HitKind, thread: ThreadId) -> Option<(u32, Duration)> {
+    let site = site_of(kind, thread);
+    let (mode, is_chosen) = with(|process| {
+        let node = &process.kernel.node;
+        Some((node.site_mode, node.delay_sites.as_ref()?.binary_search(&site).is_ok()))
+    })?;
+    if mode == SiteMode::Survey {
+        report(Report::Site(match kind {
+            HitKind::Atomic(_) => {
+                SiteReport::Shared(vec![SharedSite { site, is_store: false, is_atomic: true }])
+            }
+            _ => SiteReport::Call(site),
+        }));
+    }
+    match (mode == SiteMode::Chosen && is_chosen).then(|| decide_hit(site, kind, thread))?? {
+        SiteFault::Stall(time) => Some((site, time)),
+        SiteFault::Kill => None,
+    }
+}
+
+/// Replay lines have these numbers. The same call of two threads has close ones.
+fn site_of(kind: HitKind, thread: ThreadId) -> u32 {
+    let row = match kind {
+        HitKind::Access | HitKind::Split => unreachable!("the site of a breakpoint must follow its offset"),
+        HitKind::Atomic(context) => return FIRST_CALL_SITE - ATOMIC_SITES + context % ATOMIC_SITES,
+        HitKind::Start => 0,
+        HitKind::BeforeCall(number) => 2 * number + 1,
+        HitKind::AfterCall(number) => 2 * number + 2,
+    };
+    FIRST_CALL_SITE + u32::from(row) * CALL_SITE_THREADS + thread.number() % CALL_SITE_THREADS
+}
+
+const ATOMIC_SITES: u32 = 1 << 24;
+const CALLS: u16 = 512;
+/// A timer can expire during these calls, so their end matters even to a single thread.
+const TIMED_WAITS: [i64; 10] = [
+    libc::SYS_nanosleep,
+    libc::SYS_clock_nanosleep,
+    libc::SYS_poll,
+    libc::SYS_ppoll,
+    libc::SYS_select,
+    libc::SYS_pselect6,
+    libc::SYS_epoll_wait,
+    libc::SYS_epoll_pwait,
+    libc::SYS_epoll_pwait2,
+    libc::SYS_io_uring_enter,
+];
+/// No other thread sees the effect of these calls, so a delay at a neighbouring site does the same.
+const LOCAL_CALLS: [i64; 24] = [
+    libc::SYS_brk,
+    libc::SYS_mmap,
+    libc::SYS_munmap,
+    libc::SYS_mremap,
+    libc::SYS_mprotect,
+    libc::SYS_madvise,
+    libc::SYS_rt_sigprocmask,
+    libc::SYS_rt_sigreturn,
+    libc::SYS_sigaltstack,
+    libc::SYS_arch_prctl,
+    libc::SYS_prctl,
+    libc::SYS_set_robust_list,
+    libc::SYS_set_tid_address,
+    libc::SYS_rseq,
+    libc::SYS_clone3,
+    libc::SYS_getpid,
+    libc::SYS_gettid,
+    libc::SYS_getuid,
+    libc::SYS_geteuid,
+    libc::SYS_getgid,
+    libc::SYS_getegid,
+    libc::SYS_getrandom,
+    libc::SYS_sched_getaffinity,
+    libc::SYS_prlimit64,
+];

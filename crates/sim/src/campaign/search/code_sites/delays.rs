@@ -1,0 +1,88 @@
+//! Divides the total of delays of a run among sites.
+//!
+//! A race needs a short delay at one of many sites, so some runs have many short ones. A test that sleeps for another
+//! thread needs one long delay. Sites that were tried least come first.
+
+use super::{Site, SiteCorpus};
+use crate::campaign::search::branches::index;
+use crate::random::choice::{Tape, code_key};
+use crate::random::setup_sites::{DELAY_PARTS, PLAIN_ORDER, VARIANT, key};
+
+/// The wishes for the delays of one run. Times are microseconds.
+#[derive(Clone, Copy)]
+pub(in crate::campaign::search) struct DelayAim {
+    pub(in crate::campaign::search) total: u64,
+    /// The length of each delay. If `None`, it is drawn.
+    pub(in crate::campaign::search) length: Option<u64>,
+    /// Whether the sites are thread starts and system calls, or else instructions.
+    pub(in crate::campaign::search) at_calls: bool,
+    /// If set, the sites are those whose numbers are closest to this one.
+    pub(in crate::campaign::search) near: Option<u32>,
+}
+
+/// The total of a search's run with delays, from 0. Small totals come first, so that a tight timeout hides no race.
+pub(in crate::campaign::search) fn total_of_turn(turn: usize, limit: u64) -> u64 {
+    let divisor = [256, 64, 16, 4].get(turn / 4).unwrap_or(&[1, 1, 1, 16, 1][turn % 5]);
+    (limit / divisor).max(limit.min(TOTAL_MIN))
+}
+
+impl SiteCorpus {
+    /// The entries that add delays to a run. `None` if no site can have one.
+    pub(in crate::campaign::search) fn choose_delays(&mut self, aim: DelayAim) -> Option<Tape> {
+        // A runtime creates its threads before the test creates its own.
+        let newest = self.sites.values().filter_map(|site| site.thread).max().unwrap_or(0);
+        // Go moves goroutines between its threads, but its binaries show which code is tested.
+        let has_tested = self.sites.values().any(|site| site.is_tested);
+        let variant = index(&mut self.random, 6);
+        let is_preferred = |site: &Site| match (aim.at_calls, variant) {
+            (true, 0) => site.is_start,
+            (true, 1) if !has_tested => site.thread.is_some_and(|thread| thread + NEW_THREADS > newest),
+            (true, 2) if !has_tested => site.thread == Some(newest),
+            (true, 1) | (false, 2..=4) => site.is_tested,
+            (false, 0) => site.races > 0,
+            (false, 1) => site.is_store,
+            _ => false,
+        };
+        let pools: [&dyn Fn(&Site) -> bool; 3] =
+            [&is_preferred, &|it| it.thread.is_some() == aim.at_calls, &|_| true];
+        let size = |pool: &dyn Fn(&Site) -> bool| {
+            self.sites.values().filter(|it| pool(it) && !it.is_blocking).count()
+        };
+        let (pool, size) = pools.into_iter().map(|pool| (pool, size(pool))).find(|(_, size)| *size > 0)?;
+
+        // In a small program, delays at all sites would cancel each other.
+        let count_max = if aim.near.is_some() { NEAR_MAX } else { size.div_ceil(2) };
+        let parts_max = (aim.total / aim.length.unwrap_or(LENGTH_MIN).max(1))
+            .clamp(1, PARTS_MAX.min(4 * count_max as u64));
+        let parts = match aim.length {
+            Some(_) => parts_max,
+            None => 1 << index(&mut self.random, 1 + parts_max.ilog2() as usize),
+        };
+        let count = (1 + index(&mut self.random, count_max)).min(usize::try_from(parts).ok()?);
+        let entry = |(number, site): (u32, &mut Site)| {
+            site.explorations += 1;
+            (code_key(number), (site.hits * count as u64).div_ceil(parts + 1).max(1))
+        };
+        let mut tape: Tape = if let Some(center) = aim.near {
+            let mut sites: Vec<_> =
+                self.sites.iter_mut().filter(|(_, it)| !it.is_blocking).map(|(at, it)| (*at, it)).collect();
+            sites.sort_by_key(|(number, _)| number.abs_diff(center));
+            sites.into_iter().take(count).map(entry).collect()
+        } else {
+            self.lowest(count, |site| pool(site).then_some(site.explorations)).map(entry).collect()
+        };
+        tape.insert(
+            key(VARIANT),
+            aim.length.map_or(aim.total, |length| aim.total.min(length.saturating_mul(parts))),
+        );
+        tape.insert(key(DELAY_PARTS), parts);
+        tape.extend((index(&mut self.random, 3) > 0).then_some((key(PLAIN_ORDER), 1)));
+        Some(tape)
+    }
+}
+
+const LENGTH_MIN: u64 = 100;
+const TOTAL_MIN: u64 = 4_000;
+const PARTS_MAX: u64 = 128;
+const NEAR_MAX: usize = 8;
+const NEW_THREADS: u32 = 3;

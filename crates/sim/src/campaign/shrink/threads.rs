@@ -1,0 +1,117 @@
+//! Shrinks a failure that needs only a schedule of threads: its delays, and then its preemptions.
+
+use std::collections::BTreeSet;
+
+use super::faults::is_noise;
+use super::{Search, is_stall};
+use crate::random::choice::{ChoiceFamily, ChoiceKey};
+use crate::scenario::faults::strategy::Strategy;
+use crate::world::nodes::code_sites::SiteFault;
+use crate::world::nodes::delays::rounded;
+
+impl Search<'_> {
+    /// Many delays can add up to a timeout, so that none can be removed. This tries fewer and longer ones.
+    pub(super) fn merge_delays(&mut self) {
+        if self.strategy != Strategy::Delays || self.try_without(is_stall) {
+            return;
+        }
+        self.drop_noise();
+        self.concentrate_delays();
+    }
+
+    /// Lowers each delay by bisection. Returns whether no limit has ended that.
+    pub(super) fn lower_delays(&mut self) -> bool {
+        if self.strategy != Strategy::Delays {
+            return self.stalls().is_empty();
+        }
+        self.try_single_delays();
+        self.try_plain_order();
+        for SiteFault { key, outcome: mut enough, .. } in self.stalls().to_vec() {
+            let mut too_short = 0;
+            while self.tape().contains_key(&key) {
+                let mean = rounded(u64::isqrt(enough.saturating_mul(too_short)));
+                let next = if mean > too_short { mean } else { rounded(too_short.midpoint(enough)) };
+                let next = if too_short == 0 { DELAY_MIN } else { next };
+                if next <= too_short || next >= enough {
+                    break;
+                }
+                if self.is_over() {
+                    return false;
+                }
+                let lower = self.tape().clone().into_iter().chain([(key, next)]).collect();
+                *(if self.try_tape(lower) { &mut enough } else { &mut too_short }) = next;
+            }
+        }
+        true
+    }
+
+    /// Removes preemptions and changes of the order, unless the story has faults that explain the failure.
+    pub(super) fn drop_thread_decisions(&mut self) {
+        if self.best().fault_count > 0 && self.strategy != Strategy::Delays {
+            return;
+        }
+        loop {
+            let before = self.tape().len();
+            self.drop_groups(|key| is_noise(key).then_some((key.family, key.place)));
+            let kinds: BTreeSet<u32> =
+                self.tape().keys().filter(|key| is_schedule(key)).map(|key| key.place).collect();
+            for kind in kinds.into_iter().rev() {
+                self.drop_groups(|key| (is_schedule(key) && key.place == kind).then_some(key.number));
+            }
+            if self.tape().len() == before || self.is_over() {
+                return;
+            }
+        }
+    }
+
+    /// Gives the whole total to each of the last delays in turn. A margin replaces the work between them.
+    fn try_single_delays(&mut self) {
+        let total = self.best().code_sites.delayed * 5 / 4;
+        for stall in self.stalls().to_vec().iter().rev().take(MERGED_MAX) {
+            let others = self.tape().clone().into_iter().filter(|(key, _)| !is_stall(key));
+            if self.stalls().len() == 1 || self.try_tape(others.chain([(stall.key, total)]).collect()) {
+                return;
+            }
+        }
+    }
+
+    /// Keeps one half of the delays at twice their lengths, for as long as the run still fails.
+    fn concentrate_delays(&mut self) {
+        while let stalls @ [_, _, ..] = &self.stalls().to_vec()[..] {
+            let (earlier, later) = stalls.split_at(stalls.len() / 2);
+            let mut others = self.tape().clone();
+            others.retain(|key, _| !is_stall(key));
+            let doubled = |half: &[SiteFault]| {
+                others.clone().into_iter().chain(half.iter().map(|it| (it.key, 2 * it.outcome))).collect()
+            };
+            if !self.try_tape(doubled(later)) && !self.try_tape(doubled(earlier)) {
+                return;
+            }
+        }
+    }
+
+    /// Without preemptions, the same moment can be another hit of its site.
+    fn try_plain_order(&mut self) {
+        let &[stall] = self.stalls() else { return };
+        let mut plain = self.tape().clone();
+        plain.retain(|key, _| !is_noise(key) && !is_stall(key));
+        for number in
+            [0, -1, 1, -2, 2].into_iter().filter_map(|shift| stall.key.number.checked_add_signed(shift))
+        {
+            let moved = (ChoiceKey { number, ..stall.key }, stall.outcome * 5 / 4);
+            if !self.tape().keys().any(is_noise)
+                || self.try_tape(plain.clone().into_iter().chain([moved]).collect())
+            {
+                return;
+            }
+        }
+    }
+}
+
+fn is_schedule(key: &ChoiceKey) -> bool {
+    key.family == ChoiceFamily::Schedule
+}
+
+const MERGED_MAX: usize = 6;
+/// In microseconds. A context switch on Linux takes about this long.
+const DELAY_MIN: u64 = 10;
