@@ -1,6 +1,7 @@
 //! The command line.
 
 mod crash;
+mod flaky;
 
 use std::num::{NonZeroU64, NonZeroUsize};
 use std::path::PathBuf;
@@ -11,6 +12,7 @@ use samestep_compose::Selection;
 use samestep_sim::command::ShrinkBudget;
 
 pub(crate) use crash::{CrashArgs, Fault, RESULTS};
+pub(crate) use flaky::FlakyArgs;
 
 /// Finds bugs in a system of ordinary Linux programs, by deterministic simulation
 ///
@@ -27,6 +29,14 @@ pub(crate) enum Cli {
     Up(UpArgs),
     /// Find the files that a kill, a power cut or a full disk corrupts in one command
     Crash(CrashArgs),
+    /// Find the thread order or the delay that makes a flaky test fail
+    Flaky(FlakyArgs),
+    /// Stand in for a test binary that Cargo or Go would run
+    #[command(hide = true, disable_help_flag = true)]
+    RecordTest {
+        #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
+        command: Vec<String>,
+    },
     /// Run a failure again, and look at its files, calls and variables
     #[command(after_help = REPLAY_HELP)]
     Replay(ReplayArgs),
@@ -78,6 +88,13 @@ pub(crate) struct TestArgs {
     pub(crate) files: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) project: ProjectArgs,
+    #[command(flatten)]
+    pub(crate) search: SearchArgs,
+}
+
+// The options that `test` and `flaky` share.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct SearchArgs {
     /// Start new runs for this real time, such as 90s or 10m, with a new master seed
     #[arg(long, value_parser = positive_duration, conflicts_with = "runs")]
     pub(crate) time: Option<Duration>,
@@ -147,20 +164,23 @@ pub(crate) struct ReplayArgs {
     /// The number of similar runs that search for a saved failure if its own run passes [default: 16 to 64, by its saved rate]
     #[arg(long, value_name = "COUNT", conflicts_with_all = ["logs", "look"])]
     pub(crate) runs: Option<usize>,
+    /// After `samestep flaky`, the limit on the delays of one run in all [default: that of the search]
+    #[arg(long, value_name = "TIME", value_parser = flaky::delay)]
+    pub(crate) delay: Option<Duration>,
     /// Write the files of all services to this new directory, with a Compose override for Docker
     #[arg(long, value_name = "DIRECTORY", group = "look")]
     pub(crate) export: Option<PathBuf>,
-    /// Print the system calls of this service's program, with their times and paths. After `samestep crash`, give no name, or `check`
+    /// Print the system calls of this service's program, with their times and paths. After `samestep flaky` or `samestep crash`, give no name; `check` is the check of a crash
     #[arg(long, value_name = "SERVICE", group = "look", num_args = 0..=1, default_missing_value = "command")]
     pub(crate) strace: Option<String>,
-    /// Debug this service's program in gdb, through all its restarts
-    #[arg(long, value_name = "SERVICE", groups = ["look", "program"])]
+    /// Debug this service's program in gdb, through all its restarts. After `samestep flaky`, give no name
+    #[arg(long, value_name = "SERVICE", groups = ["look", "program"], num_args = 0..=1, default_missing_value = "")]
     pub(crate) gdb: Option<String>,
     /// Be the remote target of --gdb
     #[arg(long, hide = true, requires = "gdb")]
     pub(crate) serve_gdb: bool,
     /// Stop the run, heal all faults, pause the clients, and run COMMAND in this service
-    #[arg(long, value_name = "SERVICE", groups = ["look", "program"], requires = "command")]
+    #[arg(long, value_name = "SERVICE", groups = ["look", "program"], requires = "command", num_args = 0..=1, default_missing_value = "")]
     pub(crate) exec: Option<String>,
     /// The time to look at, as reports print it, such as 7.2s [default: the last crash for --export, the start for --strace and --gdb, the failure for --exec]
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "look")]
@@ -199,6 +219,7 @@ fn report(text: &str) -> Result<PathBuf, &'static str> {
 const EXAMPLES: &str = "\
 Examples:
   samestep crash -- sed -i s/old/new/ notes.txt
+  samestep flaky -- pytest tests/test_pool.py::test_close
   samestep up
   samestep test compose.yaml --time 10m
   samestep replay sim-failures/1

@@ -75,7 +75,7 @@ impl Files {
         // On an unsupported host, errors of images would hide the real cause.
         samestep_guest::check_support()?;
         let project = Project::load_all(&self.selection, &self.hidden, &mut note)?;
-        for warning in variables::changes(&self.variables, &project) {
+        for warning in variables::changes(&self.variables, project.variables()) {
             note(&warning);
         }
         Ok(project)
@@ -167,7 +167,7 @@ impl Files {
         record["env_files"] = record_paths(env_files, &failure)?;
         record["profiles"] = profiles.clone().into();
         record["hidden"] = texts(&self.hidden).into();
-        record["variables"] = variables::record(project);
+        record["variables"] = variables::record(project.variables());
         Ok(Output {
             directory,
             replayer: format!("samestep replay{}", self.options()),
@@ -268,4 +268,4 @@ fn relative(path: &Path, from: &Path) -> Result<PathBuf> {
 }
 
 /// The file with which a failure finds its project.
-const RECORD: &str = "project.json";
+pub(crate) const RECORD: &str = "project.json";

@@ -7,9 +7,8 @@
 mod args;
 mod crash;
 mod ending;
-mod evidence;
 mod files;
-mod gdb;
+mod flaky;
 mod merge;
 mod recheck;
 mod replay;
@@ -25,7 +24,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-use crate::args::Cli;
+use crate::args::{Cli, ReplayArgs};
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
@@ -38,6 +37,12 @@ fn main() -> ExitCode {
         Cli::Test(args) => search::run(&args),
         Cli::Up(args) => up::run(&args),
         Cli::Crash(args) => crash::run(&args),
+        Cli::Flaky(args) => flaky::run(&args),
+        Cli::RecordTest { command } => flaky::record_test(&command),
+        Cli::Replay(args) if flaky::is_failure(args.failure.as_ref()) => flaky::replay(args),
+        Cli::Replay(ReplayArgs { delay: Some(_), .. }) => {
+            Err("--delay applies only to a failure of `samestep flaky`: remove it".into())
+        }
         Cli::Replay(args) if crash::is_failure(args.failure.as_ref()) => crash::replay(&args),
         Cli::Replay(args) => replay::run(args),
         Cli::Merge(args) => merge::run(&args),

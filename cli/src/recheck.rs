@@ -26,13 +26,13 @@ pub(crate) fn pass_text(recheck: &Recheck, replayer: &str, searcher: &str) -> St
     let command = match recheck.runs_needed() {
         // Not each of the further runs will count.
         Some(runs) => format!("{replayer} --runs {}", (runs + runs / 4).next_multiple_of(16)),
-        None => format!("{searcher} --time 30m"),
+        None => searcher.to_owned(),
     };
     format!("{evidence}{doubt} For a longer search, run:\n  {command}\n")
 }
 
 /// One summary of the saved failures of a search, and a detail for each if there are several.
-pub(crate) fn notes(results: &[SavedResult]) -> Vec<Note> {
+pub(crate) fn notes(results: &[SavedResult], replays_lines: bool) -> Vec<Note> {
     let absent: Vec<&SavedResult> = results.iter().filter(|it| !it.recheck.is_back).collect();
     let unconfirmed = absent.iter().filter(|it| !it.recheck.is_enough()).count();
     let mut sentences = Vec::new();
@@ -53,7 +53,7 @@ pub(crate) fn notes(results: &[SavedResult]) -> Vec<Note> {
         });
         notes.extend(absent.iter().map(|it| NoteKind::Detail.note(result_text(it))));
     }
-    sentences.extend((unconfirmed > 0).then(|| LONGER_SEARCH.to_owned()));
+    sentences.extend((unconfirmed > 0 && replays_lines).then(|| LONGER_SEARCH.to_owned()));
     notes.extend((!sentences.is_empty()).then(|| NoteKind::SavedFailure.note(sentences.join(" "))));
     notes
 }

@@ -1,15 +1,19 @@
 //! The variables of a search, as a failure's directory records them.
 
-use samestep_compose::Project;
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
-/// An object with the fingerprint of each variable that the file uses, or `null` if it is unset.
-pub(crate) fn record(project: &Project) -> Value {
-    project.variables().iter().map(|(name, value)| (name.clone(), fingerprint(value.as_deref()))).collect()
+/// An unset variable is `None`.
+pub(crate) type Variables = BTreeMap<String, Option<String>>;
+
+/// An object with the fingerprint of each variable, or `null` if it is unset.
+pub(crate) fn record(variables: &Variables) -> Value {
+    variables.iter().map(|(name, value)| (name.clone(), fingerprint(value.as_deref()))).collect()
 }
 
 /// A warning for each variable that `record` has with another value.
-pub(crate) fn changes(record: &Value, project: &Project) -> Vec<String> {
+pub(crate) fn changes(record: &Value, variables: &Variables) -> Vec<String> {
     let describe = |(name, value): (&String, &Option<String>)| {
         let change = match (record.get(name)?, fingerprint(value.as_deref())) {
             (before, now) if *before == now => return None,
@@ -19,7 +23,7 @@ pub(crate) fn changes(record: &Value, project: &Project) -> Vec<String> {
         };
         Some(format!("warning: the variable {} {change}", name.escape_debug()))
     };
-    project.variables().iter().filter_map(describe).collect()
+    variables.iter().filter_map(describe).collect()
 }
 
 /// The low half of the CRC-32. A value may be a secret, and 16 bits do not identify it.

@@ -15,10 +15,10 @@ use samestep_guest::service::Bind;
 use super::subject::Subject;
 use crate::Result;
 
-pub(super) struct Machine {
-    pub(super) binds: BTreeMap<PathBuf, Bind>,
-    pub(super) variables: BTreeMap<OsString, OsString>,
-    pub(super) user_id: u32,
+pub(crate) struct Machine {
+    pub(crate) binds: BTreeMap<PathBuf, Bind>,
+    pub(crate) variables: BTreeMap<OsString, OsString>,
+    pub(crate) user_id: u32,
     pub(super) hard_links: HardLinks,
 }
 
@@ -28,7 +28,7 @@ pub(super) type Inode = (u64, u64);
 pub(super) type HardLinks = BTreeMap<Inode, BTreeSet<PathBuf>>;
 
 impl Machine {
-    pub(super) fn new(subject: &Subject) -> Result<Self> {
+    pub(crate) fn new(subject: &Subject) -> Result<Self> {
         let directory = &subject.directory;
         if !is_bindable(directory) {
             return Err(format!(

@@ -14,7 +14,7 @@ mod calls;
 mod export;
 mod finding;
 mod judge;
-mod machine;
+pub(crate) mod machine;
 mod mistake;
 mod node;
 mod patterns;
@@ -23,7 +23,7 @@ mod replay;
 mod saved;
 mod scene;
 mod search;
-mod subject;
+pub(crate) mod subject;
 mod sweep;
 
 use crate::Result;

@@ -16,21 +16,21 @@ use crate::Result;
 use crate::args::{CrashArgs, RESULTS};
 
 #[derive(Clone)]
-pub(super) struct Subject {
+pub(crate) struct Subject {
     /// Absolute, and without links.
-    pub(super) directory: PathBuf,
+    pub(crate) directory: PathBuf,
     /// In the syntax of the shell.
-    pub(super) command: String,
+    pub(crate) command: String,
     pub(super) check: Option<String>,
-    pub(super) shares: Vec<PathBuf>,
+    pub(crate) shares: Vec<PathBuf>,
     /// A rename across one of these fails with `EXDEV`, as on the machine of the search.
-    pub(super) mounts: Vec<PathBuf>,
+    pub(crate) mounts: Vec<PathBuf>,
     /// `false` for a saved failure of format 1.
     pub(super) unbuffers_python: bool,
     /// The paths of results, which the command does not see.
     pub(super) hidden: Vec<PathBuf>,
     /// The value of `PATH`. Other variables may be secrets, so a replay uses its own.
-    pub(super) searched: String,
+    pub(crate) searched: String,
     /// The day on which the clock begins.
     pub(super) date: String,
     /// `None` until it is known whether the command reads its standard input.
@@ -39,17 +39,27 @@ pub(super) struct Subject {
 
 impl Subject {
     pub(super) fn new(args: &CrashArgs) -> Result<Self> {
+        let results = args.report.iter().cloned().chain(results_in(&args.output));
+        Ok(Self { check: args.check.clone(), ..Self::of_command(&args.command, &args.share, results)? })
+    }
+
+    /// A command in the current directory, which does not see the paths of `results`.
+    pub(crate) fn of_command(
+        words: &[impl AsRef<OsStr>],
+        shares: &[PathBuf],
+        results: impl Iterator<Item = PathBuf>,
+    ) -> Result<Self> {
         let directory =
             fs::canonicalize(".").map_err(|error| format!("cannot open the current directory: {error}"))?;
-        let results = args.report.iter().cloned().chain(results_in(&args.output)).chain([RESULTS.into()]);
+        let results = results.chain([RESULTS.into()]);
         let hidden: Vec<PathBuf> = results.map(|it| resolved(&it)).collect::<Result<_>>()?;
         let tomorrow =
             humantime::format_rfc3339(SystemTime::now() + Duration::from_secs(24 * 3600)).to_string();
         Ok(Self {
-            command: args.command.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "),
-            check: args.check.clone(),
-            shares: args.share.iter().map(absolute).collect::<std::io::Result<_>>()?,
-            mounts: mount_points(&directory, &args.share),
+            command: words.iter().map(|word| quoted(word.as_ref())).collect::<Vec<_>>().join(" "),
+            check: None,
+            shares: shares.iter().map(absolute).collect::<std::io::Result<_>>()?,
+            mounts: mount_points(&directory, shares),
             unbuffers_python: true,
             hidden,
             directory,
@@ -75,7 +85,7 @@ impl Subject {
     }
 
     /// The record for the failures in `output`.
-    pub(super) fn record(&self, output: &Path) -> Result<Value> {
+    pub(crate) fn record(&self, output: &Path) -> Result<Value> {
         let texts = |paths: &[PathBuf]| paths.iter().map(|path| path.to_string_lossy()).collect::<Value>();
         Ok(json!({
             "version": 1,
@@ -97,7 +107,7 @@ impl Subject {
     }
 
     /// The directory may have moved with the `failure`, or the failure may come from another machine.
-    pub(super) fn of_record(record: &Value, failure: &Path) -> Option<Self> {
+    pub(crate) fn of_record(record: &Value, failure: &Path) -> Option<Self> {
         let text = |key: &str| record["crash"][key].as_str().map(str::to_owned);
         let paths = |list: &Value| {
             list.as_array()?.iter().map(|it| it.as_str().map(PathBuf::from)).collect::<Option<Vec<_>>>()

@@ -2,7 +2,7 @@
 
 pub(crate) mod digests;
 mod shards;
-mod sum;
+pub(crate) mod sum;
 #[cfg(test)]
 mod tests;
 

@@ -10,7 +10,7 @@ use super::Input;
 use crate::report::{Cause, Report, VERSION, Verdict};
 
 /// The sum without its causes and its verdict.
-pub(super) fn of(inputs: &[Input]) -> Report {
+pub(crate) fn of(inputs: &[Input]) -> Report {
     let all = || inputs.iter().map(|(_, report)| report);
     let named = all().find(|it| !it.replayer.is_empty());
     let mut sum = Report {

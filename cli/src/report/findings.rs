@@ -10,7 +10,10 @@ impl Report {
     pub(crate) fn with_findings(self, mut findings: Findings) -> Self {
         // A user can do nothing about a refused call. It matters only if it may be the reason why the system does not work.
         if !findings.fails_without_faults
-            && findings.verdict != command::Verdict::Inconclusive(Doubt::NeverReady)
+            && !matches!(
+                findings.verdict,
+                command::Verdict::Inconclusive(Doubt::NeverReady | Doubt::AlwaysFails)
+            )
         {
             let refusals = findings.notes.iter_mut().filter(|note| note.key.starts_with(REFUSED_CALL));
             refusals.for_each(|note| note.kind = NoteKind::Detail);

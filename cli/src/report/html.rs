@@ -9,13 +9,14 @@ use crate::terminal::{counted, printable};
 
 impl Report {
     pub(super) fn html(&self) -> String {
-        let (verdict, rest) = self.conclusion();
+        let (verdict, mut rest) = self.conclusion();
+        rest.extend((self.has_failed() && self.crash.is_none()).then_some(" failed"));
         let (project, rest) = (escaped(&self.project), escaped(&rest));
         let mut page =
             format!("{HEAD}<title>{project}: {verdict}</title>\n<style>{COLOURS}{STYLE}</style>\n");
         let _ = writeln!(
             page,
-            r#"<h1>{project} <b class="{}">{verdict}</b></h1><p>{rest}</p><p class=none>{}</p>"#,
+            r#"<h1>{project} <b class="{}">{verdict}</b></h1><p>{rest}</p><p class=none>searched on {}</p>"#,
             verdict.to_lowercase(),
             escaped(&self.date)
         );
@@ -74,7 +75,11 @@ impl Report {
             LEGEND.iter().filter(|(kind, _)| self.faults.values().any(|it| it.contains_key(kind.name())));
         let items: Vec<_> =
             shown.map(|(kind, text)| format!("<dt>{}</dt><dd>{text}</dd>", kind.name())).collect();
-        if items.is_empty() { String::new() } else { format!("<dl>{}</dl>", items.concat()) }
+        if items.is_empty() || self.is_of_lone_command() {
+            String::new()
+        } else {
+            format!("<dl>{}</dl>", items.concat())
+        }
     }
 }
 

@@ -271,6 +271,11 @@ impl Report {
             .or(signalled.map(|(name, signal)| format!("{name} died by signal {signal} without any fault")))
     }
 
+    /// Whether `samestep flaky` has made the runs.
+    const fn is_of_lone_command(&self) -> bool {
+        self.evidence.delay_micros.is_some()
+    }
+
     /// The noun for the things that `runs` counts.
     const fn unit(&self) -> &'static str {
         if self.crash.is_some() { "state" } else { "run" }
@@ -285,6 +290,18 @@ impl Report {
             Verdict::Passed => {
                 if let Some(crash) = &self.crash {
                     return ("PASSED", format!("{runs}. In each state on ext4, {}", crash.rule));
+                }
+                if let Some(micros) = self.evidence.delay_micros {
+                    let delayed: usize =
+                        self.faults.values().filter_map(|it| it.get(Effect::Stall.name())).sum();
+                    let extent = match delayed {
+                        0 => "none with a delay".to_owned(),
+                        _ => format!(
+                            "{delayed} of them with delays of up to {} in all",
+                            command::delay_text(micros)
+                        ),
+                    };
+                    return ("PASSED", format!("{runs}, {extent}"));
                 }
                 let mut checks = self.evidence.checks();
                 checks.retain(|(_, runs)| *runs > 0);
@@ -311,7 +328,7 @@ impl Report {
     /// The notes, with those that follow from the other fields, in the order of their kinds.
     pub(crate) fn remarks(&self) -> Vec<Note> {
         let mut notes = self.notes.clone();
-        notes.extend(crate::recheck::notes(&self.saved_results));
+        notes.extend(crate::recheck::notes(&self.saved_results, !self.is_of_lone_command()));
         for Property { kind, name, .. } in self.properties.iter().filter(|it| it.status == Status::Unreached)
         {
             notes.push(NoteKind::NotChecked.note(match kind.as_str() {
@@ -352,6 +369,9 @@ impl Report {
         }
         let mut kinds =
             Vec::from_iter(self.faults.values().flat_map(BTreeMap::keys).collect::<BTreeSet<_>>());
+        if self.is_of_lone_command() {
+            return Vec::new();
+        }
         kinds.sort_by_key(|kind| {
             Effect::OF_PRESETS.iter().position(|it| it.name() == *kind).unwrap_or(usize::MAX)
         });
@@ -388,7 +408,7 @@ impl Report {
     }
 
     fn command_of_line(&self, line: &str) -> String {
-        if self.replayer.is_empty() {
+        if self.replayer.is_empty() || self.is_of_lone_command() {
             return String::new();
         }
         if line.len() > command::TYPED_BYTES_MAX {

@@ -33,7 +33,7 @@ impl Report {
         for (runs, headline, command) in self.entries() {
             let _ = writeln!(text, "  {runs} x {headline}\n      {command}");
         }
-        if self.fails_without_faults {
+        if self.fails_without_faults && !self.is_of_lone_command() {
             text.push_str(NO_FAULT_NEEDED);
         }
         // Compose reads `$` as the start of a variable.

@@ -1,15 +1,16 @@
-//! `samestep test`.
+//! `samestep test`, and the search that `samestep flaky` shares with it.
 
 mod progress;
 
 use std::cell::RefCell;
 use std::num::{NonZeroU64, NonZeroUsize};
+use std::path::PathBuf;
 
 use samestep_compose::Project;
 use samestep_sim::IterationControl;
-use samestep_sim::command::{Doubt, Findings, Search, Verdict, new_seed};
+use samestep_sim::command::{Doubt, Findings, Listener, Note, Output, Pace, Search, new_seed};
 
-use crate::args::TestArgs;
+use crate::args::{SearchArgs, TestArgs};
 use crate::ending::Ending;
 use crate::files::{Files, create_for_failures};
 use crate::report::{Report, Shard};
@@ -17,58 +18,106 @@ use crate::terminal::{counted, note};
 use crate::{Result, merge, signals};
 use progress::{Narration, print_estimate};
 
+/// A loaded project, and the destinations of its failures.
+pub(crate) struct Target<'a> {
+    pub(crate) project: &'a Project,
+    pub(crate) output: Output,
+    pub(crate) regressions: PathBuf,
+    /// Gets the output of the run without faults.
+    pub(crate) listener: Listener,
+    /// Follows that run. An error ends the search.
+    pub(crate) begin: &'a dyn Fn(Pace<'_>) -> Result<()>,
+    pub(crate) notes: Vec<Note>,
+}
+
+impl SearchArgs {
+    /// The report before the first run. It has the master seed.
+    pub(crate) fn empty_report(&self) -> Report {
+        let master_seed = self.seed.or_else(|| self.time.map(|_| new_seed())).unwrap_or(0);
+        let (number, count) = self.shard.unwrap_or((1, 1));
+        let shard = Shard { number, count, strict: self.strict, ..Shard::default() };
+        Report {
+            master_seed: master_seed.to_string(),
+            shard: Some(shard),
+            is_strict: self.strict,
+            ..Report::new()
+        }
+    }
+
+    pub(crate) fn ending(&self) -> Ending<'_> {
+        Ending { reports: &self.report, is_verbose: self.verbose }
+    }
+
+    /// The part of `output` that has the failures of this shard.
+    pub(crate) fn directory_in(&self, mut output: PathBuf) -> PathBuf {
+        output.extend(self.shard.map(|(number, _)| format!("shard-{number}")));
+        output
+    }
+
+    pub(crate) fn announce(&self, name: &str, empty: &Report) {
+        let length = self.time.map_or_else(
+            || counted(self.own_runs(), "run"),
+            |time| humantime::format_duration(time).to_string(),
+        );
+        note(&format!("{name}: searching for {length}, with --seed {}", empty.master_seed));
+    }
+
+    /// The runs of this shard.
+    fn own_runs(&self) -> usize {
+        self.runs.get().div_ceil(self.shard.map_or(1, |(_, count)| count))
+    }
+}
+
 /// Returns the exit code.
-pub(crate) fn run(args: &TestArgs) -> Result<u8> {
-    let master_seed = args.seed.or_else(|| args.time.map(|_| new_seed())).unwrap_or(0);
-    let (number, count) = args.shard.unwrap_or((1, 1));
-    let shard = Shard { number, count, strict: args.strict, ..Shard::default() };
-    let empty = Report {
-        master_seed: master_seed.to_string(),
-        shard: Some(shard),
-        is_strict: args.strict,
-        ..Report::new()
-    };
-    let mut files = Files::find(args.project.selection(&args.files));
+pub(crate) fn run(TestArgs { files, project, search: args }: &TestArgs) -> Result<u8> {
+    let empty = args.empty_report();
+    let mut files = Files::find(project.selection(files));
     if let Ok(files) = &mut files {
         args.report.iter().chain(&args.output).try_for_each(|path| files.hide(path))?;
         // A report can be in that directory. The search reports an error later.
         let _created = create_for_failures(&args.output.clone().unwrap_or_else(|| files.default_output()));
     }
-    let ending = Ending { reports: &args.report, is_verbose: args.verbose };
-    ending.conduct(empty.clone(), || search(args, &files?, master_seed, &empty, &ending))
+    args.ending().conduct(empty.clone(), || search_files(args, &files?, &empty))
 }
 
-fn search(
-    args: &TestArgs,
-    files: &Files,
-    master_seed: u64,
-    empty: &Report,
-    ending: &Ending,
-) -> Result<Report> {
-    let (number, count) = args.shard.unwrap_or((1, 1));
-    let mut directory = args.output.clone().unwrap_or_else(|| files.default_output());
-    let project = files.load()?;
+fn search_files(args: &SearchArgs, files: &Files, empty: &Report) -> Result<Report> {
+    let project = &files.load()?;
     signals::defer();
-    directory.extend(args.shard.map(|(number, _)| format!("shard-{number}")));
-    let output = files.output(&project, directory)?;
-
-    let runs = args.runs.get().div_ceil(count);
-    let length =
-        args.time.map_or_else(|| counted(runs, "run"), |time| humantime::format_duration(time).to_string());
-    note(&format!("{}: searching for {length}, with --seed {master_seed}", project.name()));
+    let output = files
+        .output(project, args.directory_in(args.output.clone().unwrap_or_else(|| files.default_output())))?;
+    args.announce(project.name(), empty);
     let narration = Narration::new(args.verbose);
-    files.overview(&project).into_iter().for_each(|line| narration.add(line));
-    Files::print_images(&project);
+    files.overview(project).into_iter().for_each(|line| narration.add(line));
+    Files::print_images(project);
     if !samestep_guest::tracks_dirty_pages() {
         narration.add(SLOW_MAPPINGS.to_owned());
     }
+    let target = Target {
+        project,
+        output,
+        regressions: files.regressions(),
+        listener: narration.listener(project.clone()),
+        begin: &|_| Ok(()),
+        notes: files.orphaned_regressions(),
+    };
+    let report = search(args, target, empty)?;
+    if report.reason == Some(Doubt::NeverReady.to_string()) || report.runs == 0 {
+        narration.print_withheld();
+    }
+    Ok(report)
+}
+
+/// Saves the reports after each find. `empty` is from [`SearchArgs::empty_report`].
+pub(crate) fn search(args: &SearchArgs, target: Target<'_>, empty: &Report) -> Result<Report> {
+    let Target { project, output, regressions, listener, begin, notes } = target;
+    let runs = args.own_runs();
     let search = Search {
         name: project.name().to_owned(),
         control: args.time.map_or(IterationControl::FixedCount(runs), IterationControl::TimeLimit),
-        master_seed,
-        shard: (number, count),
+        master_seed: empty.master_seed.parse()?,
+        shard: args.shard.unwrap_or((1, 1)),
         jobs: args.jobs.map(NonZeroUsize::get),
-        regressions: files.regressions(),
+        regressions: regressions.clone(),
         shrink_budget: args.shrink,
         stops_at_first_failure: args.fail_fast,
         has_short_runs: project.has_short_runs(),
@@ -89,13 +138,13 @@ fn search(
     let report_of = |findings: Findings| {
         let mut report = named.clone();
         let shard = report.shard.get_or_insert_default();
-        shard.regressions = files.regressions().display().to_string();
-        merge::digests::add(&mut digests.borrow_mut(), &project, &findings);
+        shard.regressions = regressions.display().to_string();
+        merge::digests::add(&mut digests.borrow_mut(), project, &findings);
         shard.files.clone_from(&digests.borrow());
         shard.search = (findings.runs > 0 && findings.configuration != 0)
-            .then(|| search_id(&project, &findings, args.seed.or(args.time.is_none().then_some(0))));
+            .then(|| search_id(project, &findings, args.seed.or(args.time.is_none().then_some(0))));
         let mut report = report.with_findings(findings);
-        report.notes.extend(files.orphaned_regressions());
+        report.notes.extend_from_slice(&notes);
         // These come from the Compose file and the regression file, and not from a run.
         let notes = report.notes.iter_mut().flat_map(|note| [&mut note.key, &mut note.text]);
         for text in notes.chain(report.known.iter_mut().map(|known| &mut known.text)) {
@@ -103,13 +152,9 @@ fn search(
         }
         report
     };
-    let save = &|findings| ending.save(report_of(findings));
-    let begin = &|pace: samestep_sim::command::Pace| Ok(print_estimate(project.name(), runs, args.time, pace));
-    let findings = search
-        .run(&output, narration.listener(project.clone()), begin, save, &|test| project.define(test))?;
-    if findings.verdict == Verdict::Inconclusive(Doubt::NeverReady) || findings.runs == 0 {
-        narration.print_withheld();
-    }
+    let save = &|findings| args.ending().save(report_of(findings));
+    let begin = &|pace: Pace<'_>| begin(pace).map(|()| print_estimate(project.name(), runs, args.time, pace));
+    let findings = search.run(&output, listener, begin, save, &|test| project.define(test))?;
     Ok(report_of(findings))
 }
 

@@ -58,7 +58,7 @@ impl Narration {
 }
 
 /// Says how long a search of `runs` runs will take, or how many runs its `time` allows.
-pub(crate) fn print_estimate(name: &str, runs: usize, time: Option<Duration>, pace: Pace) {
+pub(crate) fn print_estimate(name: &str, runs: usize, time: Option<Duration>, pace: Pace<'_>) {
     let Pace { full_time, short_time, obstacle, jobs, .. } = pace;
     let per_run =
         short_time.map_or(full_time, |short| (full_time + short) / 3).as_secs_f64() * COST_OF_FAULTS;

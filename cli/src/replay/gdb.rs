@@ -13,8 +13,8 @@ use std::{env, io};
 
 use samestep_compose::Project;
 
+use super::evidence::{conclusion, first_run};
 use crate::Result;
-use crate::evidence::{conclusion, first_run};
 use crate::terminal::{note, printable, word};
 
 /// Returns only an error. gdb gets `arguments` after the commands that connect it.

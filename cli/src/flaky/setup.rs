@@ -1,0 +1,192 @@
+//! The settings of a search, the project that follows from them, and the record from which a replay gets them again.
+
+use std::collections::BTreeMap;
+use std::env;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use samestep_compose::{LoneCommand, Project};
+use samestep_guest::service::Bind;
+use samestep_sim::command::{Output, replace_file};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::build::Program;
+use crate::args::FlakyArgs;
+use crate::crash::machine::Machine;
+use crate::crash::subject::Subject;
+use crate::files::{RECORD, create_for_failures, read_json};
+use crate::terminal::{note, word};
+use crate::variables::Variables;
+use crate::{Result, variables};
+
+pub(super) struct Setup {
+    pub(super) subject: Subject,
+    pub(super) delay: Duration,
+    pub(super) timeout: Duration,
+    /// The least number of tests that the search has run. 0 if that is unknown.
+    pub(super) tests: u64,
+}
+
+/// The key `flaky` of a failure's `project.json`.
+#[derive(Serialize, Deserialize)]
+struct Record {
+    format: u32,
+    /// See [`Subject::record`].
+    subject: Value,
+    /// See [`Program::id`].
+    program: String,
+    delay_micros: u32,
+    timeout_millis: u32,
+    tests: u64,
+    /// See [`variables::record`].
+    variables: Value,
+}
+
+impl Setup {
+    pub(super) fn new(args: &FlakyArgs, output: &Path) -> Result<Self> {
+        let results = args.search.report.iter().flat_map(|it| samestep_sim::command::with_temporary_file(it));
+        let subject = Subject::of_command(
+            &args.command,
+            &args.share,
+            results.chain([output.into(), REGRESSIONS.into()]),
+        )?;
+        Ok(Self { subject, delay: args.delay, timeout: args.timeout, tests: 0 })
+    }
+
+    /// Also returns the [id](Program::id) of the program that has failed.
+    pub(super) fn of_failure(failure: &Path, prints_changes: bool) -> Result<(Self, String)> {
+        let path = failure.join(RECORD);
+        let saved = read_json(&path)?["flaky"].take();
+        if saved["format"].as_u64() > Some(FORMAT.into()) {
+            return Err(format!(
+                "a later release of Samestep saved {}: upgrade to replay it",
+                failure.display()
+            )
+            .into());
+        }
+        let corrupt = || format!("{} is corrupt: run `samestep flaky` again", path.display());
+        let record: Record = serde_json::from_value(saved).map_err(|_| corrupt())?;
+        if prints_changes {
+            print_changes(record.variables);
+        }
+        let setup = Self {
+            subject: Subject::of_record(&record.subject, failure).ok_or_else(corrupt)?,
+            tests: record.tests,
+            delay: Duration::from_micros(record.delay_micros.into()),
+            timeout: Duration::from_millis(record.timeout_millis.into()),
+        };
+        Ok((setup, record.program))
+    }
+
+    pub(super) fn project(&self, program: &Program) -> Result<Project> {
+        let mut subject = self.subject.clone();
+        subject.shares.extend_from_slice(&program.shares);
+        let Machine { mut binds, variables, user_id, .. } = Machine::new(&subject)?;
+        let texts = variables
+            .into_iter()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        let mut environment: BTreeMap<_, _> = texts.filter(|(name, _)| !is_of_terminal(name)).collect();
+        let secrets = environment.iter().filter(|(_, value)| !value.starts_with('/'));
+        let secrets = secrets.map(|(name, value)| (value.clone(), name.clone())).collect();
+        environment.extend(program.variables.clone());
+        let first = &program.words[0];
+        let directories = env::split_paths(if first.contains('/') { "" } else { &environment["PATH"] });
+        if let Some(copy) = &program.copy {
+            binds.insert(first.into(), Bind::Project(copy.clone()));
+        } else if !directories.map(|it| program.directory.join(it).join(first)).any(|it| it.is_file()) {
+            return Err(format!("cannot find the program {first:?}: check its name, and PATH").into());
+        }
+        Ok(Project::of_command(LoneCommand {
+            name: program.name.clone(),
+            words: program.words.clone(),
+            directory: program.directory.clone(),
+            environment,
+            secrets,
+            binds,
+            mount_points: subject.mounts,
+            user_id,
+            delay_max: self.delay,
+            timeout: self.timeout,
+        }))
+    }
+
+    /// Creates the directory for failures.
+    pub(super) fn output(&self, program: &Program, directory: PathBuf) -> Result<Output> {
+        create_for_failures(&directory)
+            .map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
+        let record = Record {
+            format: FORMAT,
+            subject: self.subject.record(&directory)?,
+            program: program.id.clone(),
+            tests: self.tests,
+            delay_micros: self.delay.as_micros().try_into()?,
+            timeout_millis: self.timeout.as_millis().try_into()?,
+            variables: variables::record(&own_variables()),
+        };
+        let text = format!("{:#}\n", json!({ "version": 1, "flaky": record }));
+        Ok(Output { directory, replayer: String::new(), files: vec![(RECORD.to_owned(), text)] })
+    }
+
+    /// Each command has a file of its own, because a replay line means nothing to another test.
+    pub(super) fn regressions(&self, program: &Program) -> PathBuf {
+        let hash = crc32fast::hash(format!("{} {}", self.subject.command, program.id).as_bytes());
+        let stem: String = program.name.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
+        Path::new(REGRESSIONS).join(format!("flaky/{stem}-{hash:08x}.txt"))
+    }
+
+    pub(super) fn longer_search(&self) -> String {
+        let shares: Vec<String> =
+            self.subject.shares.iter().map(|path| format!(" --share {}", word(path))).collect();
+        let Self { subject, delay, timeout, .. } = self;
+        format!(
+            "samestep flaky --runs 2000 --delay {delay:?} --timeout {timeout:?}{} -- {}",
+            shares.concat(),
+            subject.command
+        )
+    }
+}
+
+/// Adds [`Setup::tests`] to the record of a failure. Without it, a replay only requires one test.
+pub(super) fn add_test_count(failure: &Path, count: u64) {
+    let path = failure.join(RECORD);
+    if let Ok(mut record) = read_json(&path)
+        && let Some(tests) = record.pointer_mut("/flaky/tests")
+    {
+        *tests = count.into();
+        let _disk_may_be_full = replace_file(&path, &format!("{record:#}\n"));
+    }
+}
+
+/// The variables that a replay takes from its own environment.
+fn own_variables() -> Variables {
+    let all =
+        env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok())));
+    all.filter(|(name, _)| !is_of_terminal(name) && !["PATH", "PWD"].contains(&name.as_str())).collect()
+}
+
+fn print_changes(saved: Value) {
+    let Value::Object(mut saved) = saved else { return };
+    let mut now: Variables = saved.keys().map(|name| (name.clone(), None)).collect();
+    now.extend(own_variables());
+    for name in now.keys() {
+        saved.entry(name).or_insert(Value::Null);
+    }
+    let changes = variables::changes(&saved.into(), &now);
+    changes.iter().take(CHANGES_MAX).for_each(|warning| note(warning));
+    if changes.len() > CHANGES_MAX {
+        note(&format!("warning: in all, {} variables differ from those of the search", changes.len()));
+    }
+}
+
+/// Whether a variable differs between two terminals of one user, or under gdb. It would move the memory of a replay.
+fn is_of_terminal(name: &str) -> bool {
+    const NAMES: &str = "_ OLDPWD SHLVL LINES COLUMNS TERM COLORTERM WINDOWID STY WINDOW GPG_TTY SSH_CLIENT SSH_CONNECTION SSH_TTY SSH_AUTH_SOCK";
+    const PREFIXES: &str =
+        "TERM_ TMUX XDG_SESSION_ GNOME_TERMINAL_ KONSOLE_ KITTY_ ALACRITTY_ WEZTERM_ VSCODE_ WT_ WSL_INTEROP";
+    NAMES.split(' ').any(|it| it == name) || PREFIXES.split(' ').any(|it| name.starts_with(it))
+}
+
+const FORMAT: u32 = 1;
+const REGRESSIONS: &str = "sim-regressions";
+const CHANGES_MAX: usize = 3;

@@ -1,0 +1,117 @@
+//! `samestep replay`.
+
+mod evidence;
+mod gdb;
+
+use std::path::{Path, PathBuf};
+
+use samestep_compose::{Exec, Project};
+use samestep_sim::command::{ExplainedRun, Output, SAVED_FILE, replay};
+
+use crate::Result;
+use crate::args::ReplayArgs;
+use crate::files::{Files, read_json};
+use crate::recheck::{failure_text, pass_text};
+use crate::report::INCONCLUSIVE;
+use crate::terminal::{files_text, log_printer, note, print, word};
+
+/// Returns the exit code.
+pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
+    let (files, line, directory) = find(&args)?;
+    let project = if args.serve_gdb { files.load_quietly() } else { files.load() }?;
+    if let Some(directory) = &args.export {
+        return evidence::export((&files, &project), (args.failure.as_ref(), &line), directory, args.at)
+            .map(|()| 0);
+    }
+    let replayer = format!("samestep replay{} {}", files.options(), word(args.failure.as_ref()));
+    let searcher = format!("samestep test{} --time 30m", files.options());
+    repeat(args, project, &line, |project| files.output(project, directory), [&replayer, &searcher])
+}
+
+/// Repeats the run of a line, as the options say. The commands are those that repeat this replay, and that search for longer.
+pub(crate) fn repeat(
+    args: ReplayArgs,
+    project: Project,
+    line: &str,
+    output: impl FnOnce(&Project) -> Result<Output>,
+    [replayer, searcher]: [&str; 2],
+) -> Result<u8> {
+    if let Some(service) = &args.gdb {
+        return if args.serve_gdb {
+            gdb::serve(&project, line, service, args.at)
+        } else {
+            gdb::start(project, service, &args.command)
+        };
+    }
+    if let Some(service) = &args.strace {
+        return evidence::strace(&project, line, service, args.at, args.logs);
+    }
+    if let Some(service) = args.exec {
+        // The run of the command ends early, so only a whole one has the saved hash.
+        evidence::first_run(&project, line, None)?;
+        return project.exec(line, &Exec { at: args.at, service, words: args.command }, note);
+    }
+    let similar_runs = args.runs.or(args.logs.then_some(0));
+    let (run, recheck) =
+        replay(line, &output(&project)?, args.logs.then(log_printer), similar_runs, &|test| {
+            project.define(test)
+        })?;
+    run.changes.iter().for_each(|warning| note(&warning.to_string()));
+    print(&format!("{}{}", run.text, files_text(run.directory.as_ref())));
+    let Some(recheck) = recheck else { return Ok(exit_code(&run)) };
+    if let Some(limit) = args.delay {
+        print(&format!("Each similar run could have delays of up to {limit:?} in all, which --delay sets."));
+    }
+    if run.failure.is_some() {
+        print(&failure_text(&recheck, &run, line.contains('#')));
+    } else {
+        print(&pass_text(&recheck, replayer, searcher));
+    }
+    Ok(exit_code(&run))
+}
+
+fn exit_code(run: &ExplainedRun) -> u8 {
+    if run.is_abandoned { INCONCLUSIVE } else { run.failure.is_some().into() }
+}
+
+/// The saved line in the directory of a failure, and the directory for the files of its replay.
+pub(crate) fn saved_in(path: &Path) -> Result<(String, PathBuf)> {
+    let report = read_json(&path.join("report.json"))?;
+    let [line, message] =
+        [&report["replay"], &report["failure"]["message"]].map(|it| it.as_str().unwrap_or_default());
+    // Releases did not write that file.
+    let saved = std::fs::read_to_string(path.join(SAVED_FILE)).ok().filter(|saved| saved.starts_with(line));
+    let line = saved.unwrap_or_else(|| format!("{line} # {message}"));
+    let parent = path.parent().filter(|it| path.file_name().is_some() && *it != Path::new(""));
+    Ok((line, parent.map_or_else(|| path.join(".."), Into::into)))
+}
+
+/// The project, the replay line, and the directory for the files of the replay.
+fn find(args: &ReplayArgs) -> Result<(Files, String, PathBuf)> {
+    let path = Path::new(&args.failure);
+    if path.is_file() {
+        return Err(format!(
+            "{} is a file: name the directory of a failure, or pass one replay line in quotes",
+            path.display()
+        )
+        .into());
+    }
+    if path.is_dir() || !args.failure.starts_with(|letter: char| letter.is_ascii_digit()) {
+        let (line, directory) = saved_in(path)?;
+        return Ok((Files::of_failure(path, args.project.selection(&[]))?, line, directory));
+    }
+    let files = Files::find(args.project.selection(&[]))?;
+    let directory = files.default_output();
+    if args.failure.parse::<u64>().is_ok() && directory.join(path).is_dir() {
+        note(&format!(
+            "note: this runs the seed {}, and not the failure in {}",
+            args.failure,
+            directory.join(path).display()
+        ));
+    }
+    // A report prints a line without its cause and its rate, which the regression file has.
+    let regressions = std::fs::read_to_string(files.regressions()).unwrap_or_default();
+    let saved =
+        regressions.lines().find(|it| it.split_once(" #").is_some_and(|(line, _)| line == args.failure));
+    Ok((files, saved.unwrap_or(&args.failure).to_owned(), directory))
+}

@@ -1,0 +1,156 @@
+//! `samestep flaky`, and the stories of races and hangs that it shares with `samestep test`.
+
+use samestep_test_support::{Missing, c, require};
+
+use crate::project::Project;
+
+#[test]
+fn a_sleep_needs_its_delay_and_a_longer_sleep_is_no_fix() {
+    let project = require!(project_with(&SLEEPER.replace("WAIT", "usleep(50000)")));
+    project.expect("flaky --delay 40ms --runs 48 -- ./subject", 0, "with delays of up to 40 ms in all");
+    let text =
+        project.expect("flaky --report result.html -- ./subject", 1, "this failure needs a delay of 5");
+    assert!(text.contains("subject.c:") && text.contains("the worker is late"), "{text}");
+    let replayed = project.expect("replay sim-failures/1", 1, "this failure has the saved cause");
+    let all =
+        [text, replayed, project.read("sim-failures/1/report.txt"), project.read("result.html")].concat();
+    for word in ["server", "service", "ompose", "x-samestep"] {
+        assert!(!all.contains(word), "{word:?} in {all}");
+    }
+    project.expect("replay sim-failures/1 --strace", 1, "as it does unobserved");
+    project.expect("replay sim-failures/1 --delay 40ms --runs 4", 0, "the saved run passes");
+
+    compile(&project, &SLEEPER.replace("WAIT", "usleep(600000)"));
+    project.expect("replay sim-failures/1", 1, "the saved cause came back");
+    compile(&project, &SLEEPER.replace("WAIT", "pthread_join(other, 0)"));
+    project.expect("replay sim-failures/1", 0, "did not come back in 64 similar runs");
+}
+
+#[test]
+fn a_child_process_the_end_of_a_wait_and_a_read_of_the_clock_can_be_late() {
+    for body in [
+        r#"if (!fork()) return mkdir("up", 0700); usleep(20000); return access("up", F_OK);"#,
+        "struct timeval a, b; gettimeofday(&a, 0); usleep(1000); gettimeofday(&b, 0); timersub(&b, &a, &a); return a.tv_usec > 21000;",
+        "if (!fork()) return sleep(9); struct timeval a, b; gettimeofday(&a, 0); gettimeofday(&b, 0); timersub(&b, &a, &a); return a.tv_usec > 21000;",
+    ] {
+        let project = require!(project_with(&format!("int main(void) {{ {body} }}")));
+        project.expect("flaky -- ./subject", 1, "this failure needs a delay of 2");
+    }
+}
+
+#[test]
+fn both_commands_find_a_race_without_a_system_call_in_their_first_runs() {
+    let project = require!(project_with(&RACE.replace("WINDOW", "")));
+    project.expect("flaky --runs 24 -- ./subject", 1, " in sell at ");
+    project.expect("test --runs 24 --fail-fast", 1, " in sell at ");
+}
+
+#[test]
+fn a_race_of_thread_orders_names_its_preemption() {
+    let project = require!(project_with(&RACE.replace("WINDOW", r#"write(1, "sale\n", 5);"#)));
+    let text = project.expect("flaky --delay 0 -- ./subject", 1, "this failure needs no delay");
+    assert!(text.contains("is preempted in sell at ") && text.matches("is preempted").count() <= 2, "{text}");
+}
+
+#[test]
+fn a_hang_has_the_stacks_of_its_threads() {
+    let project = require!(project_with(HANG));
+    for (arguments, code) in
+        [("test --runs 1 --fail-fast --shrink 0", 1), ("flaky --timeout 5s -- ./subject", 3)]
+    {
+        let text = project.expect(arguments, code, "has not ended");
+        assert!(
+            ["waits for lock 1", " take at ", " main at ", " tick at "].iter().all(|it| text.contains(it)),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn a_test_that_always_fails_or_never_runs_is_inconclusive() {
+    let project = require!(Project::new(""));
+    let text = project.expect(
+        "flaky -- sh -c 'echo no database; exit 1'",
+        3,
+        "17 x test exited with code 1: no database",
+    );
+    assert!(!text.contains("flaky") && !project.path("sim-regressions").exists(), "{text}");
+    project.expect("flaky -- echo '1 skipped in 0.01s'", 3, "no test ran");
+    project.expect("flaky -- sh -c 'echo no tests ran in 0.01s; exit 4'", 3, "no test ran");
+    project.expect("flaky --runs 8 -- true", 0, "not tried: delays, because");
+    project.expect("flaky -- no-such-program", 2, "cannot find the program");
+    project.expect("flaky -- cargo nextest run", 2, "would simulate cargo itself");
+    std::fs::copy("/bin/sh", project.path("go")).unwrap();
+    project.expect("flaky -- sh -c './go -c :'", 2, "would simulate go itself");
+}
+
+#[test]
+fn cargo_builds_on_the_host_for_the_search_and_again_for_the_replay() {
+    let project = require!(Project::new(""));
+    project.write("Cargo.toml", "[package]\nname = \"late\"\nedition = \"2021\"\n[workspace]\n");
+    project.write("src/lib.rs", "");
+    project.write("tests/worker.rs", RUST_TEST);
+    project.expect("flaky -- cargo test --target-dir target misspelt", 3, "no test ran");
+    project.expect("flaky -- cargo test --target-dir target", 1, "FAILED is_done");
+    project.expect("replay sim-failures/1", 1, "this failure has the saved cause");
+    project.write("tests/worker.rs", &RUST_TEST.replacen("#[test]", "#[cfg(any())]", 1));
+    project.expect("replay sim-failures/1", 3, "only 1 of the search's 2 tests ran");
+}
+
+fn project_with(source: &str) -> Result<Project, Missing> {
+    let project = Project::new(COMPOSE)?;
+    compile(&project, source);
+    Ok(project)
+}
+
+fn compile(project: &Project, source: &str) {
+    let headers =
+        ["pthread", "stdio", "sys/stat", "sys/time", "unistd"].map(|it| format!("#include <{it}.h>\n"));
+    c::compile(&project.path(""), "subject", &(headers.concat() + source), &["-g", "-w", "-pthread"]);
+}
+
+const COMPOSE: &str = "
+services:
+  test: {command: /app/subject, volumes: ['.:/app:ro'], init: true}
+x-samestep: {clients: [test], duration: 3s, timeout: 5s, faults: {without: [clock, disk]}}
+";
+
+const SLEEPER: &str = r#"
+void *work(void *unused) { mkdir("up", 0700); return unused; }
+int main(void) {
+    pthread_t other;
+    pthread_create(&other, 0, work, 0);
+    WAIT;
+    if (access("up", F_OK)) { puts("the worker is late"); return 1; }
+}
+"#;
+
+const RACE: &str = r#"
+volatile int sold;
+void *sell(void *unused) { int count = sold; WINDOW sold = count + 1; return unused; }
+int main(void) {
+    pthread_t other;
+    pthread_create(&other, 0, sell, 0);
+    sell(0);
+    pthread_join(other, 0);
+    if (sold != 2) { puts("a sale is lost"); return 1; }
+}
+"#;
+
+const HANG: &str = "
+pthread_mutex_t lock;
+void take(void) { pthread_mutex_lock(&lock); }
+void *tick(void *unused) { for (;;) sleep(1); return unused; }
+int main(void) { pthread_t other; pthread_create(&other, 0, tick, 0); take(); take(); }
+";
+
+const RUST_TEST: &str = "
+#[test]
+fn is_done() {
+    let worker = std::thread::spawn(|| ());
+    std::thread::sleep(std::time::Duration::from_millis(1));
+    assert!(worker.is_finished());
+}
+#[test]
+fn other() {}
+";
