@@ -1,4 +1,4 @@
-//! The first program of README.md, word for word, below these lines. `tests/readme.rs` compares the two.
+//! The program of the guide's first test in Rust, word for word, below these lines. `tests/readme.rs` compares the two.
 
 #![forbid(unsafe_code)]
 #![expect(clippy::disallowed_methods, reason = "the programs use std like any other program")]

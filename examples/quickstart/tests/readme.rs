@@ -1,4 +1,4 @@
-//! The first programs of three READMEs are those in `src/`, and they work at every start.
+//! The first programs of the guide and of two READMEs are those in `src/`, and they work at every start.
 
 use std::process::Command;
 
@@ -29,7 +29,7 @@ fn assert_prints(program: &str, outputs: &[&str]) {
 
 #[test]
 fn the_readmes_show_these_programs() {
-    assert_shown(include_str!("../../../README.md"), include_str!("../src/main.rs"));
+    assert_shown(include_str!("../../../docs/guide/src/first-rust-test.md"), include_str!("../src/main.rs"));
     assert_shown(include_str!("../../../crates/lmdb-log/README.md"), include_str!("../src/bin/sums.rs"));
     assert_shown(
         include_str!("../../../crates/lmdb-replay/README.md"),

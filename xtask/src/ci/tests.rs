@@ -121,7 +121,7 @@ fn a_test_affects_only_its_package() {
 #[test]
 fn an_included_file_affects_the_code_that_includes_it() {
     for (file, run) in [
-        ("README.md", "outer-tests:quickstart"),
+        ("docs/guide/src/first-rust-test.md", "outer-tests:quickstart"),
         ("docs/outbox-operations.md", "outer-tests:outbox-program"),
         // Through a symbolic link.
         ("docs/wal-format.md", "tests:wal"),
