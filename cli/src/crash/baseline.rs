@@ -246,8 +246,10 @@ fn first_run(node: &mut Node) -> Result<Run> {
 
 fn require_success(run: &Run, program: &str, when: &str) -> Result<()> {
     // If the program does without a refused call, that is only a detail of the report.
-    for (_, warning) in
-        run.warnings.iter().filter(|(key, _)| *key != RING_ORDER && (run.exit_code != Some(0) || !key.starts_with(REFUSED_CALL)))
+    for (_, warning) in run
+        .warnings
+        .iter()
+        .filter(|(key, _)| *key != RING_ORDER && (run.exit_code != Some(0) || !key.starts_with(REFUSED_CALL)))
     {
         note(&format!("warning: {warning}"));
     }

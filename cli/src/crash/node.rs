@@ -204,14 +204,16 @@ impl Node {
             is_compose: true,
             binds: binds.clone().into_iter().collect(),
             mounts: self.subject.mounts.iter().map(mount).collect(),
-            has_init: true, has_prompt_workers: true,
+            has_init: true,
+            has_prompt_workers: true,
             process_id_offset,
             tracer: self.tracer.clone(),
             ..Service::default()
         };
         let program = Program::executable("/bin/sh")
             .args(["-c", script])
-            .service(service).io_uring()
+            .service(service)
+            .io_uring()
             .current_dir(&self.subject.directory)
             .user(if *user_id == 0 { "root" } else { "user" }, *user_id)
             .compute_limit(COMPUTE_LIMIT)

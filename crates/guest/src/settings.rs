@@ -49,18 +49,20 @@ pub(crate) struct Inherited {
     pub(crate) environment: Vec<(OsString, OsString)>,
     pub(crate) directory: PathBuf,
     pub(crate) user: Option<(String, u32)>,
-pub(crate) allows_rings: bool,
+    pub(crate) allows_rings: bool,
 }
 
 impl Settings {
     /// The inherited settings, overridden by the program's own.
     pub(crate) fn with_inherited(&self) -> Inherited {
-        let Inherited { mut environment, directory, user, allows_rings } = self.inherited.clone().unwrap_or_default();
+        let Inherited { mut environment, directory, user, allows_rings } =
+            self.inherited.clone().unwrap_or_default();
         environment.extend_from_slice(&self.environment);
         Inherited {
             environment,
             directory: directory.join(&self.directory),
-            user: self.user.clone().or(user), allows_rings: self.allows_rings || allows_rings,
+            user: self.user.clone().or(user),
+            allows_rings: self.allows_rings || allows_rings,
         }
     }
 }

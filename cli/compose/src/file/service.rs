@@ -42,7 +42,7 @@ pub(super) fn read(
         container_name: text("container_name")?,
         networks: Vec::new(),
         has_init: context.or_default(node.boolean_of("init", false))?,
-allows_rings: allows_rings(context, node),
+        allows_rings: allows_rings(context, node),
         memory_limit: memory_limit(context, node),
         aliases: Vec::new(),
         address: None,
@@ -85,11 +85,14 @@ pub(super) fn separator(context: &Context) -> char {
 
 /// Releases ignored these keys, so no value is an error.
 fn allows_rings(context: &Context, service: &Node) -> bool {
-    let privileged = service.get("privileged").filter(|_| matches!(service.boolean_of("privileged", false), Ok(true)));
+    let privileged =
+        service.get("privileged").filter(|_| matches!(service.boolean_of("privileged", false), Ok(true)));
     if let Some(node) = privileged {
         context.warn(&node.at, "`privileged` only allows io_uring: all nodes have the same capabilities");
     }
-    let Some(node) = service.get("security_opt").filter(|node| !node.is_off()) else { return privileged.is_some() };
+    let Some(node) = service.get("security_opt").filter(|node| !node.is_off()) else {
+        return privileged.is_some();
+    };
     let options = service.list_of("security_opt").unwrap_or_default();
     let is_switch = |option: &Node| matches!(option.text(), Ok("seccomp=unconfined" | "seccomp:unconfined"));
     if options.is_empty() || !options.iter().all(is_switch) {

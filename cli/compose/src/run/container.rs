@@ -137,7 +137,9 @@ impl Container {
             .user(&plan.user.name, plan.user.id)
             .compute_limit(COMPUTE_LIMIT)
             .container(&self.state().handle);
-if plan.service.allows_rings { program = program.io_uring(); }
+        if plan.service.allows_rings {
+            program = program.io_uring();
+        }
         if let Some(image) = &plan.root.image {
             program = program.root(&image.root);
         }

@@ -22,7 +22,9 @@ impl Advice {
                 "put it into the image or `volumes`, or use `x-samestep.share`",
             ),
             Self::FailOnUnsupported => ("; `Program::fail_on_unsupported` makes this a failure", ""),
-Self::AllowRings => ("call `Program::io_uring`", "give the service `security_opt: [seccomp=unconfined]`"),
+            Self::AllowRings => {
+                ("call `Program::io_uring`", "give the service `security_opt: [seccomp=unconfined]`")
+            }
             Self::FailOnPanic => ("; `Program::fail_on_panic` makes this a failure", ""),
         };
         if is_service { for_compose } else { for_rust }

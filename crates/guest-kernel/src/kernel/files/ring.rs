@@ -60,14 +60,23 @@ impl Files {
     }
 
     /// The memory and its offset for an mmap(2) of a file, if that is a ring.
-    pub fn ring_memory(&mut self, id: FileId, offset: u64, length: u64) -> Result<Option<(Arc<MemoryFile>, u64)>, Errno> {
+    pub fn ring_memory(
+        &mut self,
+        id: FileId,
+        offset: u64,
+        length: u64,
+    ) -> Result<Option<(Arc<MemoryFile>, u64)>, Errno> {
         let Some(queues) = self.queues(id) else { return Ok(None) };
         let (start, end) = match offset {
             MAP_SUBMISSIONS | MAP_COMPLETIONS => (0, queues.entries_start()),
             MAP_ENTRIES => (queues.entries_start(), queues.end()),
             _ => return Err(libc::EINVAL),
         };
-        if length > (end - start).into() { Err(libc::EINVAL) } else { Ok(Some((queues.memory.clone(), start.into()))) }
+        if length > (end - start).into() {
+            Err(libc::EINVAL)
+        } else {
+            Ok(Some((queues.memory.clone(), start.into())))
+        }
     }
 
     /// Reports the changes of this file in [`RingEvents`] from now on.
@@ -85,8 +94,21 @@ impl Queues {
     const HAS_OVERFLOW: u32 = 2;
     pub(in crate::kernel) const HAS_TASK_WORK: u32 = 4;
 
-    pub(in crate::kernel) fn new(memory: Arc<MemoryFile>, submissions: Shape, completions: Shape) -> Result<Self, Errno> {
-        let queues = Self { memory, submissions, completions, submission_head: 0, completion_tail: 0, flags: 0, overflow: VecDeque::new(), has_deferred_work: false };
+    pub(in crate::kernel) fn new(
+        memory: Arc<MemoryFile>,
+        submissions: Shape,
+        completions: Shape,
+    ) -> Result<Self, Errno> {
+        let queues = Self {
+            memory,
+            submissions,
+            completions,
+            submission_head: 0,
+            completion_tail: 0,
+            flags: 0,
+            overflow: VecDeque::new(),
+            has_deferred_work: false,
+        };
         queues.memory.file.set_len(queues.end().into()).map_err(|_| libc::ENOMEM)?;
         queues.set(SQ_MASK, submissions.entries - 1);
         queues.set(CQ_MASK, completions.entries - 1);
@@ -164,8 +186,10 @@ impl Queues {
     }
 
     pub(super) fn readiness(&self) -> u32 {
-        ready::when(self.has_deferred_work || !self.overflow.is_empty() || self.completion_count() > 0, ready::IN)
-            | ready::when(self.submission_count() < self.submissions.entries, ready::OUT)
+        ready::when(
+            self.has_deferred_work || !self.overflow.is_empty() || self.completion_count() > 0,
+            ready::IN,
+        ) | ready::when(self.submission_count() < self.submissions.entries, ready::OUT)
     }
 
     fn append(&mut self, Completion { user_data, result, flags }: Completion) {

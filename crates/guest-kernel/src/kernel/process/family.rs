@@ -179,8 +179,8 @@ impl Kernel {
 
     /// Resets the state that execve(2) does not keep, except for the memory.
     pub fn begin_executable(&mut self, thread: ThreadId) {
-self.rings().end_thread(thread);
-self.rings().end_process();
+        self.rings().end_thread(thread);
+        self.rings().end_process();
         for descriptor in self.process.descriptors.closing_on_exec() {
             self.close(descriptor).expect("a listed descriptor must be open");
         }
@@ -207,7 +207,10 @@ self.rings().end_process();
 
     /// Makes the hidden threads of the running process end, if `thread` is its last other one.
     pub fn kill_hidden_after(&mut self, thread: ThreadId, exit: Exit) {
-        if self.process.exit.is_none() && !self.is_single_threaded() && self.threads.of_process(self.process.id).eq([thread]) {
+        if self.process.exit.is_none()
+            && !self.is_single_threaded()
+            && self.threads.of_process(self.process.id).eq([thread])
+        {
             self.kill_process(self.process.id, exit);
         }
     }
@@ -218,7 +221,7 @@ self.rings().end_process();
         for descriptor in self.process.descriptors.numbers().collect::<Vec<_>>() {
             self.close(descriptor).expect("a listed descriptor must be open");
         }
-self.rings().end_process();
+        self.rings().end_process();
         self.set_alarm(None);
         self.cpu_timers.retain(|(id, _), _| *id != self.process.id);
         self.node.files.note_end_of_process(self.process.id);

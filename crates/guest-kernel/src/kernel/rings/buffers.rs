@@ -28,11 +28,16 @@ pub(super) struct Provided {
 
 impl Rings<'_> {
     /// The arguments of the next attempt. Takes a provided buffer if the operation needs one.
-    pub(super) fn select_buffer(&mut self, id: OperationId, memory: &dyn UserMemory) -> Result<Copies, Errno> {
+    pub(super) fn select_buffer(
+        &mut self,
+        id: OperationId,
+        memory: &dyn UserMemory,
+    ) -> Result<Copies, Errno> {
         let &mut Operation { ring, entry, buffer, .. } = self.operation(id);
         if entry.has(sqe::BUFFER_SELECT) && buffer.is_none() {
             let group = self.ring(ring).buffers.groups.get_mut(&entry.buffer);
-            self.operation(id).buffer = Some(group.and_then(|group| group.take(memory)).ok_or(libc::ENOBUFS)?);
+            self.operation(id).buffer =
+                Some(group.and_then(|group| group.take(memory)).ok_or(libc::ENOBUFS)?);
         }
         let operation = self.operation(id);
         let mut copies = operation.copies.clone();
@@ -71,16 +76,24 @@ impl Operation {
 impl Buffers {
     pub(super) fn check_registered(&self, entry: &Entry) -> Result<(), Errno> {
         let span = self.registered.get(usize::from(entry.buffer)).ok_or(libc::EFAULT)?;
-        let end = entry.address.checked_sub(span.address).and_then(|start| start.checked_add(entry.length.into()));
+        let end =
+            entry.address.checked_sub(span.address).and_then(|start| start.checked_add(entry.length.into()));
         if end.is_some_and(|end| end <= span.length) { Ok(()) } else { Err(libc::EFAULT) }
     }
 
     /// Replaces registered buffers from the index `first` on, with an array of `struct iovec`.
-    pub(super) fn update(&mut self, first: u32, array: u64, count: u32, memory: &dyn UserMemory) -> Result<i32, Errno> {
+    pub(super) fn update(
+        &mut self,
+        first: u32,
+        array: u64,
+        count: u32,
+        memory: &dyn UserMemory,
+    ) -> Result<i32, Errno> {
         if self.registered.is_empty() {
             return Err(libc::ENXIO);
         }
-        let spans = self.registered.get_mut(first as usize..first as usize + count as usize).ok_or(libc::EINVAL)?;
+        let spans =
+            self.registered.get_mut(first as usize..first as usize + count as usize).ok_or(libc::EINVAL)?;
         for (index, span) in (0..).zip(spans) {
             let new = Struct::<16>::read_element(memory, array, index)?.span(0);
             if (new.address == 0) != (new.length == 0) || new.length > REGISTERED_BYTES_MAX {
@@ -100,7 +113,8 @@ impl Buffers {
         }
         entry.address.checked_add(count * length).ok_or(libc::EOVERFLOW)?;
         require(entry.offset + count <= IDS)?;
-        let Group::List(list) = self.groups.entry(entry.buffer).or_insert(Group::List(VecDeque::new())) else {
+        let Group::List(list) = self.groups.entry(entry.buffer).or_insert(Group::List(VecDeque::new()))
+        else {
             return Err(libc::EINVAL);
         };
         if list.len() as u64 + count > IDS {
@@ -115,7 +129,9 @@ impl Buffers {
 
     /// `REMOVE_BUFFERS`.
     pub(super) fn remove(&mut self, entry: &Entry) -> Result<i32, Errno> {
-        let Group::List(list) = self.groups.get_mut(&entry.buffer).ok_or(libc::ENOENT)? else { return Err(libc::EINVAL) };
+        let Group::List(list) = self.groups.get_mut(&entry.buffer).ok_or(libc::ENOENT)? else {
+            return Err(libc::EINVAL);
+        };
         let count = entry.fd.cast_unsigned().min(list.len() as u32);
         list.drain(..count as usize);
         Ok(count.cast_signed())
@@ -152,7 +168,10 @@ impl Group {
                 let tail = read(0)?.u16(14);
                 let buffer = read(u32::from(*head) % *entries).filter(|_| *head != tail)?;
                 *head = head.wrapping_add(1);
-                Some(Provided { span: Span { address: buffer.u64(0), length: buffer.u32(8).into() }, id: buffer.u16(12) })
+                Some(Provided {
+                    span: Span { address: buffer.u64(0), length: buffer.u32(8).into() },
+                    id: buffer.u16(12),
+                })
             }
         }
     }

@@ -7,7 +7,12 @@ use crate::wire::Errno;
 
 impl Rings<'_> {
     /// `ASYNC_CANCEL`. `own` is that operation itself.
-    pub(super) fn cancel_matching(&mut self, ring: FileId, entry: &Entry, own: Option<OperationId>) -> Result<i32, Errno> {
+    pub(super) fn cancel_matching(
+        &mut self,
+        ring: FileId,
+        entry: &Entry,
+        own: Option<OperationId>,
+    ) -> Result<i32, Errno> {
         let has = |options| entry.options & options != 0;
         let state = &*self.state;
         let candidates: Box<dyn Iterator<Item = OperationId>> = if has(cancel::ANY) {
@@ -18,9 +23,12 @@ impl Rings<'_> {
         } else {
             Box::new(with_key(&state.rings[&ring].by_user_data, entry.address))
         };
-        let is_meant = |id: &OperationId| Some(*id) != own && state.operations[id].ring == ring && state.operations[id].can_be_found();
+        let is_meant = |id: &OperationId| {
+            Some(*id) != own && state.operations[id].ring == ring && state.operations[id].can_be_found()
+        };
         let takes_all = has(cancel::ALL | cancel::ANY);
-        let found: Vec<_> = candidates.filter(is_meant).take(if takes_all { usize::MAX } else { 1 }).collect();
+        let found: Vec<_> =
+            candidates.filter(is_meant).take(if takes_all { usize::MAX } else { 1 }).collect();
         let results: Vec<_> = found.into_iter().map(|id| self.cancel(id)).collect();
         if !takes_all {
             results.first().copied().unwrap_or(Err(libc::ENOENT))
@@ -65,10 +73,16 @@ impl Rings<'_> {
     }
 
     /// The oldest operation with this user data and opcode that waits for a file or a time.
-    pub(super) fn find_waiting(&self, ring: FileId, user_data: u64, opcode: Opcode) -> Result<OperationId, Errno> {
+    pub(super) fn find_waiting(
+        &self,
+        ring: FileId,
+        user_data: u64,
+        opcode: Opcode,
+    ) -> Result<OperationId, Errno> {
         let is_meant = |id: &OperationId| {
             let operation = &self.state.operations[id];
-            operation.opcode == opcode && matches!(operation.stage, Stage::Armed(_) | Stage::Woken | Stage::Timing { .. })
+            operation.opcode == opcode
+                && matches!(operation.stage, Stage::Armed(_) | Stage::Woken | Stage::Timing { .. })
         };
         with_key(&self.state.rings[&ring].by_user_data, user_data).find(is_meant).ok_or(libc::ENOENT)
     }

@@ -16,13 +16,18 @@ impl Rings<'_> {
     /// Moves overflowed completions into the queue, and returns its state.
     pub fn progress(&mut self, id: FileId) -> Progress {
         if self.queues(id).flush() {
-            self.wake_waiters(id); self.signal_eventfd(id, false);
+            self.wake_waiters(id);
+            self.signal_eventfd(id, false);
         }
         let completions = self.queues(id).completion_count();
         let is_full = completions == self.queues(id).completions.entries;
         let ring = self.ring(id);
         let has_nothing_to_poll = ring.has(setup::IOPOLL) && ring.in_flight.is_empty();
-        Progress { completions, is_exhausted: is_full || has_nothing_to_poll, ended_timeouts: ring.ended_timeouts }
+        Progress {
+            completions,
+            is_exhausted: is_full || has_nothing_to_poll,
+            ended_timeouts: ring.ended_timeouts,
+        }
     }
 
     pub(super) fn complete(&mut self, id: OperationId, ending: Ending) {
@@ -104,7 +109,8 @@ impl Rings<'_> {
     fn push(&mut self, ring: FileId, completion: Completion, is_from_worker: bool) {
         if let Some(queues) = self.files.queues(ring) {
             queues.push(completion);
-            self.wake_waiters(ring); self.signal_eventfd(ring, is_from_worker);
+            self.wake_waiters(ring);
+            self.signal_eventfd(ring, is_from_worker);
         }
     }
 
@@ -112,9 +118,9 @@ impl Rings<'_> {
     pub(super) fn wake_waiters(&mut self, ring: FileId) {
         self.threads.wake_all(|wait| *wait == Wait::Ring(ring));
         self.files.touch(ring);
-}
+    }
 
-pub(super) fn signal_eventfd(&mut self, ring: FileId, is_from_worker: bool) {
+    pub(super) fn signal_eventfd(&mut self, ring: FileId, is_from_worker: bool) {
         if let Some((eventfd, is_for_workers)) = self.ring(ring).eventfd
             && (is_from_worker || !is_for_workers)
             && self.queues(ring).is_eventfd_enabled()

@@ -30,10 +30,18 @@ impl Rings<'_> {
         let mut parts = Vec::new();
         if opcode.has(opcode::FILE) || *opcode == Opcode::Close {
             let is_slot = entry.has(sqe::FIXED_FILE);
-            let file = file.or_else(|| self.file_of(*ring, entry.fd, is_slot).ok().filter(|_| *process == self.process.id));
+            let file = file.or_else(|| {
+                self.file_of(*ring, entry.fd, is_slot).ok().filter(|_| *process == self.process.id)
+            });
             let path = file.and_then(|file| self.files.named(file).ok()).map(|named| &named.path);
-            let path = path.map(|path| format!("</{}>", path.strip_prefix(b"/").unwrap_or(path).escape_ascii()));
-            parts.push(format!("{}{}{}", if is_slot { "slot " } else { "" }, entry.fd, path.unwrap_or_default()));
+            let path =
+                path.map(|path| format!("</{}>", path.strip_prefix(b"/").unwrap_or(path).escape_ascii()));
+            parts.push(format!(
+                "{}{}{}",
+                if is_slot { "slot " } else { "" },
+                entry.fd,
+                path.unwrap_or_default()
+            ));
         }
         let paths = copies.paths.iter().filter(|path| !path.is_empty());
         parts.extend(paths.map(|path| format!("\"{}\"", path.escape_ascii())));
@@ -68,4 +76,10 @@ impl Rings<'_> {
     }
 }
 
-const FLAGS: [(u8, &str); 5] = [(sqe::LINK, "IO_LINK"), (sqe::HARDLINK, "IO_HARDLINK"), (sqe::DRAIN, "IO_DRAIN"), (sqe::ASYNC, "ASYNC"), (sqe::BUFFER_SELECT, "BUFFER_SELECT")];
+const FLAGS: [(u8, &str); 5] = [
+    (sqe::LINK, "IO_LINK"),
+    (sqe::HARDLINK, "IO_HARDLINK"),
+    (sqe::DRAIN, "IO_DRAIN"),
+    (sqe::ASYNC, "ASYNC"),
+    (sqe::BUFFER_SELECT, "BUFFER_SELECT"),
+];

@@ -49,11 +49,15 @@ impl Rings<'_> {
         self.files.retain(file);
         self.operation(id).file = Some(file);
         self.state.by_file.insert((file, id));
-        if matches!(opcode, Opcode::ReadFixed | Opcode::WriteFixed) || opcode == Opcode::SendZc && entry.priority & net::FIXED_BUFFER != 0 {
+        if matches!(opcode, Opcode::ReadFixed | Opcode::WriteFixed)
+            || opcode == Opcode::SendZc && entry.priority & net::FIXED_BUFFER != 0
+        {
             self.ring(ring).buffers.check_registered(&entry)?;
         }
         let is_unsupported = match opcode.way() {
-            Way::Transfer(_) => self.ring(ring).has(setup::IOPOLL) && self.files.status_flags(file) & libc::O_DIRECT == 0,
+            Way::Transfer(_) => {
+                self.ring(ring).has(setup::IOPOLL) && self.files.status_flags(file) & libc::O_DIRECT == 0
+            }
             _ => opcode.has(opcode::ZERO_COPY) && self.files.socket_kind(file)?.0 == Family::Unix,
         };
         if is_unsupported { Err(libc::EOPNOTSUPP) } else { Ok(()) }
@@ -79,7 +83,9 @@ impl Rings<'_> {
             (Opcode::AsyncCancel, _) => self.cancel_matching(ring, &entry, Some(id)),
             (Opcode::ProvideBuffers, _) => self.ring(ring).buffers.provide(&entry),
             (Opcode::RemoveBuffers, _) => self.ring(ring).buffers.remove(&entry),
-            (Opcode::FilesUpdate, _) => self.update_slots(ring, entry.offset as u32, entry.address, entry.length, memory),
+            (Opcode::FilesUpdate, _) => {
+                self.update_slots(ring, entry.offset as u32, entry.address, entry.length, memory)
+            }
             (Opcode::MsgRing, Some(target)) => self.send_message(target, &entry),
             (Opcode::Close, _) if entry.slot != 0 => self.close_slot(ring, entry.slot - 1),
             (Opcode::Close, _) if self.find(entry.fd).is_ok() => Err(libc::EBADF),
@@ -92,7 +98,12 @@ impl Rings<'_> {
     }
 
     /// Takes the result of a [`Call`]. Returns the next call of the same operation, if that is due at once.
-    pub fn handle_result(&mut self, id: OperationId, mut result: Result<i32, Errno>, memory: &dyn UserMemory) -> Option<Call> {
+    pub fn handle_result(
+        &mut self,
+        id: OperationId,
+        mut result: Result<i32, Errno>,
+        memory: &dyn UserMemory,
+    ) -> Option<Call> {
         let &mut Operation { ring, opcode, entry, .. } = self.operation(id);
         self.release_serial(id);
         if result == Err(libc::EAGAIN) || opcode.is_receive() && !matches!(result, Ok(1..)) {
@@ -145,12 +156,16 @@ impl Rings<'_> {
     /// The conditions of a file, with the synonyms `POLLRDNORM` and `POLLWRNORM`.
     pub(super) fn conditions(&self, file: FileId) -> u32 {
         let found = self.files.readiness(file);
-        found | ready::when(found & ready::IN != 0, libc::POLLRDNORM as u32) | ready::when(found & ready::OUT != 0, libc::POLLWRNORM as u32)
+        found
+            | ready::when(found & ready::IN != 0, libc::POLLRDNORM as u32)
+            | ready::when(found & ready::OUT != 0, libc::POLLWRNORM as u32)
     }
 
     fn waits_for_rest(&self, id: OperationId, count: i32) -> bool {
         let operation = &self.state.operations[&id];
-        operation.opcode.is_message() && operation.is_short(count) && operation.file.is_some_and(|file| self.is_stream(file))
+        operation.opcode.is_message()
+            && operation.is_short(count)
+            && operation.file.is_some_and(|file| self.is_stream(file))
     }
 
     pub(super) fn is_stream(&self, file: FileId) -> bool {
@@ -165,7 +180,9 @@ impl Rings<'_> {
             Opcode::Recvmsg => u64::try_from(result) == Ok(copies.message_head_bytes()),
             _ => false,
         };
-        opcode.is_multishot(entry) && !is_end && self.files.queues(*ring).is_some_and(|queues| queues.has_space())
+        opcode.is_multishot(entry)
+            && !is_end
+            && self.files.queues(*ring).is_some_and(|queues| queues.has_space())
     }
 
     fn send_message(&mut self, target: FileId, entry: &Entry) -> Result<i32, Errno> {
@@ -177,7 +194,11 @@ impl Rings<'_> {
             return Err(self.refuse("io_uring with IORING_MSG_SEND_FD".to_owned(), true));
         }
         require(entry.address == 0 && entry.options == 0 && entry.slot == 0)?;
-        self.post(target, Completion { user_data: entry.offset, result: entry.length.cast_signed(), flags: 0 }, false);
+        self.post(
+            target,
+            Completion { user_data: entry.offset, result: entry.length.cast_signed(), flags: 0 },
+            false,
+        );
         Ok(0)
     }
 }
@@ -201,7 +222,8 @@ impl Operation {
 
     /// Whether it must move all its bytes, and has not with `count` more.
     fn is_short(&self, count: i32) -> bool {
-        let needs_all = matches!(self.opcode.way(), Way::Transfer(_)) || self.opcode.is_message() && self.entry.has_option(libc::MSG_WAITALL);
+        let needs_all = matches!(self.opcode.way(), Way::Transfer(_))
+            || self.opcode.is_message() && self.entry.has_option(libc::MSG_WAITALL);
         let total = self.moved.checked_add(count);
         needs_all && total.is_some_and(|total| u64::from(total.cast_unsigned()) < self.capacity())
     }

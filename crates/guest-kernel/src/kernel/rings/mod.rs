@@ -150,7 +150,10 @@ enum Stage {
     /// Task work tries it again.
     Woken,
     /// A timeout, perhaps with its entry in [`Ring::counting`].
-    Timing { deadline: Duration, count: Option<u64> },
+    Timing {
+        deadline: Duration,
+        count: Option<u64>,
+    },
     /// A linked timeout. Task work cancels its predecessor.
     Expired,
     /// Task work posts its completion.
@@ -178,7 +181,13 @@ pub struct Progress {
 impl Kernel {
     pub fn rings(&mut self) -> Rings<'_> {
         let clocks = self.clocks();
-        Rings { state: &mut self.rings, files: &mut self.node.files, threads: &mut self.threads, process: &mut self.process, clocks }
+        Rings {
+            state: &mut self.rings,
+            files: &mut self.node.files,
+            threads: &mut self.threads,
+            process: &mut self.process,
+            clocks,
+        }
     }
 }
 

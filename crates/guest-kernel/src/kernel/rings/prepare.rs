@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::abi::{ANY_SLOT, Entry, Span, Struct, UserMemory, cancel, net, poll, read_time, require, sqe, timeout};
+use super::abi::{
+    ANY_SLOT, Entry, Span, Struct, UserMemory, cancel, net, poll, read_time, require, sqe, timeout,
+};
 use super::opcode::{self, Opcode, Way};
 use crate::wire::Errno;
 
@@ -70,7 +72,9 @@ fn has_valid_options(opcode: Opcode, entry: &Entry) -> bool {
                 && (options == 0 || length & poll::UPDATE_EVENTS != 0)
         }
         Opcode::Timeout | Opcode::LinkTimeout => {
-            length == 1 && options & !(timeout::ABS | CLOCKS | timeout::ETIME_SUCCESS) == 0 && options & CLOCKS != CLOCKS
+            length == 1
+                && options & !(timeout::ABS | CLOCKS | timeout::ETIME_SUCCESS) == 0
+                && options & CLOCKS != CLOCKS
         }
         Opcode::TimeoutRemove => {
             !entry.has(sqe::FIXED_FILE) && options & !(UPDATES | timeout::ABS) == 0 && options != timeout::ABS
@@ -88,10 +92,14 @@ fn has_valid_options(opcode: Opcode, entry: &Entry) -> bool {
         Opcode::Unlinkat => !entry.has_option(!libc::AT_REMOVEDIR),
         Opcode::RemoveBuffers => (1..=1 << 16).contains(&fd),
         Opcode::Send | Opcode::Sendmsg => priority & !net::POLL_FIRST == 0,
-        Opcode::SendZc => priority & !(net::POLL_FIRST | net::FIXED_BUFFER) == 0 && !entry.has(sqe::SKIP_SUCCESS),
+        Opcode::SendZc => {
+            priority & !(net::POLL_FIRST | net::FIXED_BUFFER) == 0 && !entry.has(sqe::SKIP_SUCCESS)
+        }
         Opcode::SendmsgZc => priority & !net::POLL_FIRST == 0 && !entry.has(sqe::SKIP_SUCCESS),
         Opcode::Recv | Opcode::Recvmsg => {
-            let can_repeat = entry.has(sqe::BUFFER_SELECT) && !entry.has_option(libc::MSG_WAITALL) && (opcode == Opcode::Recvmsg || length == 0);
+            let can_repeat = entry.has(sqe::BUFFER_SELECT)
+                && !entry.has_option(libc::MSG_WAITALL)
+                && (opcode == Opcode::Recvmsg || length == 0);
             priority & !(net::POLL_FIRST | net::RECV_MULTISHOT) == 0 && (!is_multishot || can_repeat)
         }
         Opcode::Readv if length != 1 && entry.has(sqe::BUFFER_SELECT) => false,
@@ -126,7 +134,8 @@ fn copy(opcode: Opcode, entry: &Entry, memory: &dyn UserMemory) -> Result<Copies
         _ if opcode.is_message() || matches!(opcode.way(), Way::Transfer(_)) => {
             copies.vector = vec![Span { address, length: length.into() }];
             if opcode.is_message() && offset != 0 {
-                copies.target = Some(read_target(memory, Span { address: offset, length: entry.slot.into() })?);
+                copies.target =
+                    Some(read_target(memory, Span { address: offset, length: entry.slot.into() })?);
             }
         }
         _ => {}
@@ -140,7 +149,8 @@ fn copy_message(opcode: Opcode, entry: &Entry, memory: &dyn UserMemory) -> Resul
     if !opcode.is_multishot(entry) {
         name.length = name.length.min(ADDRESS_BYTES_MAX);
     }
-    let count = u32::try_from(header.u64(24)).ok().filter(|count| *count <= VECTOR_MAX).ok_or(libc::EMSGSIZE)?;
+    let count =
+        u32::try_from(header.u64(24)).ok().filter(|count| *count <= VECTOR_MAX).ok_or(libc::EMSGSIZE)?;
     require(count <= 1 || !entry.has(sqe::BUFFER_SELECT))?;
     let has_target = opcode != Opcode::Recvmsg && name.address != 0 && name.length != 0;
     let copies = Copies {

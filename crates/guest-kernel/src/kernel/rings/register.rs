@@ -10,7 +10,15 @@ use crate::wire::Errno;
 
 impl Rings<'_> {
     /// `EALREADY` means that a synchronous cancellation must wait for the ring, and be repeated.
-    pub fn register(&mut self, id: FileId, thread: ThreadId, code: u32, address: u64, count: u32, memory: &dyn UserMemory) -> Result<i32, Errno> {
+    pub fn register(
+        &mut self,
+        id: FileId,
+        thread: ThreadId,
+        code: u32,
+        address: u64,
+        count: u32,
+        memory: &dyn UserMemory,
+    ) -> Result<i32, Errno> {
         let ring = self.ring(id);
         if ring.issuer.is_some_and(|issuer| issuer != thread) {
             return Err(libc::EEXIST);
@@ -20,7 +28,9 @@ impl Rings<'_> {
             BUFFERS | FILES if address == 0 => return Err(libc::EFAULT),
             BUFFERS => self.register_buffers(id, address, count, memory)?,
             FILES => self.register_slots(id, address, count, memory)?,
-            FILES2 | BUFFERS2 | FILES_UPDATE2 | BUFFERS_UPDATE => return self.change_table(id, code, address, memory),
+            FILES2 | BUFFERS2 | FILES_UPDATE2 | BUFFERS_UPDATE => {
+                return self.change_table(id, code, address, memory);
+            }
             FILES_UPDATE => {
                 let update = Struct::<16>::read(memory, address)?.reserved(4..8)?;
                 return self.update_slots(id, update.u32(0), update.u64(8), count, memory);
@@ -29,7 +39,8 @@ impl Rings<'_> {
             UNREGISTER_FILES => self.unregister_slots(id)?,
             EVENTFD | EVENTFD_ASYNC if ring.eventfd.is_some() => return Err(libc::EBUSY),
             EVENTFD | EVENTFD_ASYNC => {
-                let file = self.file_of(id, Struct::<4>::read(memory, address)?.u32(0).cast_signed(), false)?;
+                let file =
+                    self.file_of(id, Struct::<4>::read(memory, address)?.u32(0).cast_signed(), false)?;
                 require(self.files.is_eventfd(file))?;
                 self.files.retain(file);
                 self.ring(id).eventfd = Some((file, code == EVENTFD_ASYNC));
@@ -60,7 +71,12 @@ impl Rings<'_> {
             UNREGISTER_PBUF_RING => ring.buffers.unregister_ring(address, memory)?,
             SYNC_CANCEL => {
                 let fields = Struct::<64>::read(memory, address)?.reserved(32..64)?;
-                let entry = Entry { address: fields.u64(0), fd: fields.u32(8).cast_signed(), options: fields.u32(12), ..Entry::default() };
+                let entry = Entry {
+                    address: fields.u64(0),
+                    fd: fields.u32(8).cast_signed(),
+                    options: fields.u32(12),
+                    ..Entry::default()
+                };
                 require(are_cancel_options(entry.options))?;
                 return self.cancel_matching(id, &entry, None);
             }
@@ -68,7 +84,11 @@ impl Rings<'_> {
                 let range = Struct::<16>::read(memory, address)?.reserved(8..16)?;
                 ring.slots.set_allocatable(range.u32(0), range.u32(4))?;
             }
-            _ => return Err(self.refuse(format!("io_uring_register with the opcode {code}"), code < FILE_ALLOC_RANGE)),
+            _ => {
+                return Err(
+                    self.refuse(format!("io_uring_register with the opcode {code}"), code < FILE_ALLOC_RANGE)
+                );
+            }
         }
         Ok(0)
     }
@@ -79,7 +99,13 @@ impl Rings<'_> {
         self.state.submitters.get(&thread).and_then(|rings| rings.get(&index)).copied().ok_or(libc::EBADF)
     }
 
-    fn change_registered_ring(&mut self, thread: ThreadId, code: u32, address: u64, memory: &dyn UserMemory) -> Result<(), Errno> {
+    fn change_registered_ring(
+        &mut self,
+        thread: ThreadId,
+        code: u32,
+        address: u64,
+        memory: &dyn UserMemory,
+    ) -> Result<(), Errno> {
         let update = Struct::<16>::read(memory, address)?.reserved(4..8)?;
         let (wanted, descriptor) = (update.u32(0), update.u32(8).cast_signed());
         if code == UNREGISTER_RING_FDS {
@@ -101,7 +127,13 @@ impl Rings<'_> {
     }
 
     /// Handles a `struct io_uring_rsrc_register`, or a `struct io_uring_rsrc_update2`.
-    fn change_table(&mut self, ring: FileId, code: u32, address: u64, memory: &dyn UserMemory) -> Result<i32, Errno> {
+    fn change_table(
+        &mut self,
+        ring: FileId,
+        code: u32,
+        address: u64,
+        memory: &dyn UserMemory,
+    ) -> Result<i32, Errno> {
         const SPARSE: u32 = 1;
         let fields = Struct::<32>::read(memory, address)?;
         let (first, array, tags, count) = if matches!(code, FILES2 | BUFFERS2) {
@@ -126,7 +158,13 @@ impl Rings<'_> {
         }
     }
 
-    fn register_buffers(&mut self, ring: FileId, array: u64, count: u32, memory: &dyn UserMemory) -> Result<(), Errno> {
+    fn register_buffers(
+        &mut self,
+        ring: FileId,
+        array: u64,
+        count: u32,
+        memory: &dyn UserMemory,
+    ) -> Result<(), Errno> {
         let buffers = &mut self.ring(ring).buffers;
         if !buffers.registered.is_empty() {
             return Err(libc::EBUSY);
@@ -142,7 +180,9 @@ impl Rings<'_> {
 
 fn has_valid_count(code: u32, address: u64, count: u32) -> bool {
     match code {
-        UNREGISTER_BUFFERS | UNREGISTER_FILES | UNREGISTER_EVENTFD | ENABLE_RINGS | UNREGISTER_IOWQ_AFF => address == 0 && count == 0,
+        UNREGISTER_BUFFERS | UNREGISTER_FILES | UNREGISTER_EVENTFD | ENABLE_RINGS | UNREGISTER_IOWQ_AFF => {
+            address == 0 && count == 0
+        }
         EVENTFD | EVENTFD_ASYNC => count == 1,
         PBUF_RING | UNREGISTER_PBUF_RING | SYNC_CANCEL => address != 0 && count == 1,
         PROBE => address != 0 && count <= 256,

@@ -30,7 +30,13 @@ impl Rings<'_> {
     }
 
     /// Makes the table from an array of descriptors. If that is null, all slots are empty.
-    pub(super) fn register_slots(&mut self, ring: FileId, array: u64, count: u32, memory: &dyn UserMemory) -> Result<(), Errno> {
+    pub(super) fn register_slots(
+        &mut self,
+        ring: FileId,
+        array: u64,
+        count: u32,
+        memory: &dyn UserMemory,
+    ) -> Result<(), Errno> {
         if self.ring(ring).slots.count > 0 {
             return Err(libc::EBUSY);
         }
@@ -40,7 +46,8 @@ impl Rings<'_> {
         }
         self.ring(ring).slots = Slots { count, allocatable: 0..count, ..Slots::default() };
         if array != 0
-            && let Err(errno) = (0..count).try_for_each(|index| self.update_slot(ring, 0, array, index, memory))
+            && let Err(errno) =
+                (0..count).try_for_each(|index| self.update_slot(ring, 0, array, index, memory))
         {
             return self.unregister_slots(ring).and(Err(errno));
         }
@@ -56,7 +63,14 @@ impl Rings<'_> {
     }
 
     /// Fills the slots from `first` on, or free ones. Returns the number of descriptors before the first error.
-    pub(super) fn update_slots(&mut self, ring: FileId, first: u32, array: u64, count: u32, memory: &dyn UserMemory) -> Result<i32, Errno> {
+    pub(super) fn update_slots(
+        &mut self,
+        ring: FileId,
+        first: u32,
+        array: u64,
+        count: u32,
+        memory: &dyn UserMemory,
+    ) -> Result<i32, Errno> {
         require(count > 0)?;
         let last = if first == ANY_SLOT { 0 } else { first.checked_add(count).ok_or(libc::EOVERFLOW)? - 1 };
         self.ring(ring).slots.check(last)?;
@@ -68,7 +82,14 @@ impl Rings<'_> {
         Ok(count.cast_signed())
     }
 
-    fn update_slot(&mut self, ring: FileId, first: u32, array: u64, index: u32, memory: &dyn UserMemory) -> Result<(), Errno> {
+    fn update_slot(
+        &mut self,
+        ring: FileId,
+        first: u32,
+        array: u64,
+        index: u32,
+        memory: &dyn UserMemory,
+    ) -> Result<(), Errno> {
         const EMPTY: i32 = -1;
         const SKIP: i32 = -2;
         let file = match Struct::<4>::read_element(memory, array, index)?.u32(0).cast_signed() {

@@ -28,11 +28,17 @@ impl Rings<'_> {
     }
 
     /// Begins to submit up to `count` entries.
-    pub fn begin_submission(&mut self, id: FileId, thread: ThreadId, count: u32) -> Result<Submission, Errno> {
+    pub fn begin_submission(
+        &mut self,
+        id: FileId,
+        thread: ThreadId,
+        count: u32,
+    ) -> Result<Submission, Errno> {
         let queues = self.queues(id);
         let (entries, overflow) = (queues.submissions.entries, queues.overflow.len());
         let ring = self.ring(id);
-        let mut submission = Submission { ring: id, thread, left: count.min(entries), count: 0, is_traced: false };
+        let mut submission =
+            Submission { ring: id, thread, left: count.min(entries), count: 0, is_traced: false };
         if ring.has(setup::R_DISABLED) {
             return Err(libc::EBADFD);
         } else if count > 0 && ring.in_flight.len() + overflow >= PENDING_MAX {
@@ -93,9 +99,17 @@ impl Rings<'_> {
         chain
     }
 
-    fn check(&mut self, ring: FileId, entry: &Entry, previous: Option<OperationId>, memory: &dyn UserMemory) -> Result<(Opcode, Copies), Errno> {
+    fn check(
+        &mut self,
+        ring: FileId,
+        entry: &Entry,
+        previous: Option<OperationId>,
+        memory: &dyn UserMemory,
+    ) -> Result<(Opcode, Copies), Errno> {
         let Some(opcode) = Opcode::from_code(entry.code) else {
-            return Err(self.refuse(format!("io_uring with the opcode {}", entry.code), entry.code < Opcode::COUNT));
+            return Err(
+                self.refuse(format!("io_uring with the opcode {}", entry.code), entry.code < Opcode::COUNT)
+            );
         };
         if opcode == Opcode::LinkTimeout {
             require(previous.is_some_and(|previous| self.operation(previous).opcode != opcode))?;
@@ -109,13 +123,37 @@ impl Rings<'_> {
         Ok((opcode, prepare(opcode, entry, memory)?))
     }
 
-    fn add(&mut self, submission: &Submission, entry: Entry, prepared: Result<(Opcode, Copies), Errno>) -> OperationId {
+    fn add(
+        &mut self,
+        submission: &Submission,
+        entry: Entry,
+        prepared: Result<(Opcode, Copies), Errno>,
+    ) -> OperationId {
         let &Submission { ring, thread, is_traced, .. } = submission;
         let (stage, (opcode, copies)) = match prepared {
             Ok(prepared) => (Stage::Held, prepared),
             Err(errno) => (Stage::Invalid(errno), (Opcode::Nop, Copies::default())),
         };
-        let operation = Operation { ring, thread, process: self.process.id, opcode, entry, copies, stage, next: None, file: None, buffer: None, moved: 0, serial_key: None, is_on_device: false, has_worker: false, is_retry: false, is_cancelled: false, has_lost_memory: false, is_traced };
+        let operation = Operation {
+            ring,
+            thread,
+            process: self.process.id,
+            opcode,
+            entry,
+            copies,
+            stage,
+            next: None,
+            file: None,
+            buffer: None,
+            moved: 0,
+            serial_key: None,
+            is_on_device: false,
+            has_worker: false,
+            is_retry: false,
+            is_cancelled: false,
+            has_lost_memory: false,
+            is_traced,
+        };
         self.state.submitted += 1;
         let id = OperationId(self.state.submitted);
         self.state.operations.insert(id, Box::new(operation));

@@ -123,7 +123,8 @@ impl Rings<'_> {
 
     fn wake_armed(&mut self, file: FileId) {
         let found = self.conditions(file);
-        let is_ready = |id: &OperationId| matches!(self.stage(*id), Some(Stage::Armed(awaited)) if awaited & found != 0);
+        let is_ready =
+            |id: &OperationId| matches!(self.stage(*id), Some(Stage::Armed(awaited)) if awaited & found != 0);
         for id in with_key(&self.state.by_file, file).filter(is_ready).collect::<Vec<_>>() {
             self.schedule(id, Stage::Woken);
         }

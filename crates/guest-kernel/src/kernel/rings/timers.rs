@@ -49,7 +49,8 @@ impl Rings<'_> {
             && deadline <= self.clocks.monotonic
         {
             let &mut Operation { opcode, entry, .. } = self.operation(id);
-            let ending = Ending { result: -libc::ETIME, is_failure: entry.options & timeout::ETIME_SUCCESS == 0 };
+            let ending =
+                Ending { result: -libc::ETIME, is_failure: entry.options & timeout::ETIME_SUCCESS == 0 };
             self.schedule(id, if opcode == Opcode::Timeout { Stage::Ended(ending) } else { Stage::Expired });
         }
     }
@@ -77,7 +78,11 @@ impl Rings<'_> {
         let &mut Operation { ring, entry, .. } = self.operation(id);
         let is_update = entry.options & timeout::UPDATE != 0;
         let is_linked = is_update && entry.options & timeout::LINK_UPDATE != 0;
-        let target = self.find_waiting(ring, entry.address, if is_linked { Opcode::LinkTimeout } else { Opcode::Timeout })?;
+        let target = self.find_waiting(
+            ring,
+            entry.address,
+            if is_linked { Opcode::LinkTimeout } else { Opcode::Timeout },
+        )?;
         if !is_update {
             return self.cancel(target);
         }

@@ -130,7 +130,9 @@ impl Rings<'_> {
         let process = self.operation(id).process;
         let Some(key) = self.operation(id).serial_key.take() else { return };
         let pool = self.state.pools.entry(process).or_default();
-        let Some(queue) = pool.serial.get_mut(&key).filter(|queue| queue.front() == Some(&id)) else { return };
+        let Some(queue) = pool.serial.get_mut(&key).filter(|queue| queue.front() == Some(&id)) else {
+            return;
+        };
         while let Some(first) = queue.front() {
             if self.state.operations.get(first).is_some_and(|next| next.serial_key.is_some()) {
                 pool.queue.push_back(*first);

@@ -91,7 +91,7 @@ impl Reporter {
             fails_on_panic: settings.fails_on_panic,
             fails_on_unsupported: settings.fails_on_unsupported,
             restarts,
-has_prompt_workers: settings.service.has_prompt_workers,
+            has_prompt_workers: settings.service.has_prompt_workers,
             is_service: settings.service.is_compose,
             compute_limit: settings.compute_limit,
             executable: if let Main::Executable(path) = main { Some(path.clone()) } else { None },
@@ -146,10 +146,15 @@ has_prompt_workers: settings.service.has_prompt_workers,
                 }
                 Report::Warning { message, stack } => self.warn(&message, &stack),
                 Report::Refused { call, errno } => self.warn_of_refusal(&call, errno),
-Report::RefusedRing => self.warn_of_refused_ring(),
-Report::LateOperation { operation, time, is_after } => self.providers.print_waits(&mut || {
-vec![format!("io_uring {} {operation} {time:?} late", if is_after { "completes" } else { "begins" })]
-}),
+                Report::RefusedRing => self.warn_of_refused_ring(),
+                Report::LateOperation { operation, time, is_after } => {
+                    self.providers.print_waits(&mut || {
+                        vec![format!(
+                            "io_uring {} {operation} {time:?} late",
+                            if is_after { "completes" } else { "begins" }
+                        )]
+                    })
+                }
                 Report::Unsupported { call, errno, stack } => self.handle_unsupported(call, errno, &stack)?,
                 Report::Crashed { process, is_first, signal, stack } => {
                     let caller = call_site(&stack).caller;

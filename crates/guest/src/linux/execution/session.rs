@@ -309,11 +309,11 @@ impl Session {
 
     fn decide(&mut self, decision: Decision) -> Reply {
         let personality = self.setup.personality;
-if decision == Decision::Delay && self.first_program().reporter.has_prompt_workers {
-let message = "other orders in which the operations of io_uring can complete. `samestep test` searches them";
-self.providers.warn(crate::service::RING_ORDER, message);
-return Reply::Decisions(vec![0; personality.decisions_ahead]);
-}
+        if decision == Decision::Delay && self.first_program().reporter.has_prompt_workers {
+            let message = "other orders in which the operations of io_uring can complete. `samestep test` searches them";
+            self.providers.warn(crate::service::RING_ORDER, message);
+            return Reply::Decisions(vec![0; personality.decisions_ahead]);
+        }
         if decision == Decision::Strategy {
             let table = match &self.inspected {
                 Some(executable) => executable.table(),

@@ -161,7 +161,7 @@ impl Setup {
             may_get_commands: container.is_some(),
             records_stacks: self.providers.wants_places(),
             traces_calls: settings.traces_calls || settings.service.tracer.is_some(),
-allows_rings: settings.with_inherited().allows_rings,
+            allows_rings: settings.with_inherited().allows_rings,
             is_debugged: settings.service.debugger.is_some(),
         })
     }

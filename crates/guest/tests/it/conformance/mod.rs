@@ -153,7 +153,7 @@ fn each_call_of_the_table_is_compared_with_linux() {
         io::PARTS,
         mappings::PARTS,
         ports::PARTS,
-rings::PARTS,
+        rings::PARTS,
         sockets::PARTS,
         processes::PARTS,
         signals::PARTS,

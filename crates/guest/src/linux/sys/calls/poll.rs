@@ -75,7 +75,7 @@ pub(super) fn epoll_ctl(
     } else {
         event.read().map(|event| (event.events, event.u64))?
     };
-control_epoll(epoll, operation, fd, interest)
+    control_epoll(epoll, operation, fd, interest)
 }
 
 pub(super) fn control_epoll(epoll: Fd, operation: i32, fd: Fd, interest: (u32, u64)) -> Result<(), Errno> {

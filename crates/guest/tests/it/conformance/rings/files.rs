@@ -5,7 +5,10 @@ use std::path::Path;
 
 use libc::AT_FDCWD;
 
-use super::ring::{FIXED, HARDLINK, LINK, PAGE_BYTES, REGISTER_BUFFERS, REGISTER_FILES, Ring, UNREGISTER_FILES, entry, load, new_page, text};
+use super::ring::{
+    FIXED, HARDLINK, LINK, PAGE_BYTES, REGISTER_BUFFERS, REGISTER_FILES, Ring, UNREGISTER_FILES, entry, load,
+    new_page, text,
+};
 use crate::conformance::Report;
 use crate::raw::{fd, file_with, input};
 
@@ -71,7 +74,10 @@ pub(super) fn registered_files(report: &mut Report, _: &Path) {
     let update = [fd(&file_with("b", b"")), -1];
     report.fact("a closed file", ring.run(&[entry!(FILES_UPDATE, addr = &update, len = 2)]));
     let other = file_with("b", b"22");
-    report.fact("update", ring.run(&[entry!(FILES_UPDATE, addr = &[fd(&other), -1], len = 2), read(0), read(1)]));
+    report.fact(
+        "update",
+        ring.run(&[entry!(FILES_UPDATE, addr = &[fd(&other), -1], len = 2), read(0), read(1)]),
+    );
     report.fact("close", ring.run(&[entry!(CLOSE, slot = 1), entry!(CLOSE, slot = 1), read(0)]));
     for _ in 0..2 {
         report.add("removal", ring.register(UNREGISTER_FILES, 0, 0));

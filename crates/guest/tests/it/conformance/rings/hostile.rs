@@ -8,7 +8,9 @@ use std::{env, fs, thread};
 use samestep_guest::{Program, RunError};
 use samestep_test_support::{child, require, size};
 
-use super::ring::{DEFERRED, Entry, GETEVENTS, LINK, MILLISECOND, REGISTER_FILES, Ring, SUBMIT_ALL, entry, new_page, store};
+use super::ring::{
+    DEFERRED, Entry, GETEVENTS, LINK, MILLISECOND, REGISTER_FILES, Ring, SUBMIT_ALL, entry, new_page, store,
+};
 use crate::node::{itself, run, support};
 use crate::raw::{Register, call, fd, file_with};
 
@@ -51,7 +53,9 @@ fn abuse(mut ring: Ring, pick: &mut impl FnMut(&[i64]) -> i64) {
             entry!(PROVIDE_BUFFERS, fd = 2, addr = page, len = 2),
         ];
         let mut entry = plausible[usize::try_from(pick(&[0, 0, 1, 1, 2, 3, 4, 5])).unwrap()];
-        entry.flags = pick(&[0, 0, LINK, 8]) | pick(&[0, 0, 0, 1, 16, 16, 32]) | if step > 150 { pick(&[0, 2, 64]) } else { 0 };
+        entry.flags = pick(&[0, 0, LINK, 8])
+            | pick(&[0, 0, 0, 1, 16, 16, 32])
+            | if step > 150 { pick(&[0, 2, 64]) } else { 0 };
         let Entry { ioprio, addr, len, options, buffer, slot, off, code, .. } = &mut entry;
         // The disk in memory has no holes.
         let offset = (![2, 5, 23].contains(code)).then_some(off);
@@ -63,7 +67,15 @@ fn abuse(mut ring: Ring, pick: &mut impl FnMut(&[i64]) -> i64) {
         ring.push(&entry);
         match pick(&codes) {
             0 if step > 100 => store(ring.pages[0] + 4 * (pick(&codes) % 16), pick(&odd), 4),
-            1..4 => _ = call!(SYS_io_uring_register, files[2], pick(&codes[..24]), pick(&odd), pick(&[0, 1, 2, 32])),
+            1..4 => {
+                _ = call!(
+                    SYS_io_uring_register,
+                    files[2],
+                    pick(&codes[..24]),
+                    pick(&odd),
+                    pick(&[0, 1, 2, 32])
+                )
+            }
             4..8 => _ = near.write(b"xyz"),
             8..12 => thread::sleep(Duration::from_micros(600)),
             12..30 => _ = ring.enter(99, 0, GETEVENTS),
@@ -75,7 +87,8 @@ fn abuse(mut ring: Ring, pick: &mut impl FnMut(&[i64]) -> i64) {
 #[test]
 fn workers_are_no_threads_of_the_program() {
     fn wait_forever() {
-        let (mut ring, file, (mut reader, _writer)) = (Ring::new(0), file_with("table", b""), pipe().unwrap());
+        let (mut ring, file, (mut reader, _writer)) =
+            (Ring::new(0), file_with("table", b""), pipe().unwrap());
         ring.run(&[entry!(FSYNC, fd = fd(&file)); 4]);
         println!("{}", fs::read_dir("/proc/self/task").unwrap().count());
         reader.read_exact(&mut [0]).unwrap();

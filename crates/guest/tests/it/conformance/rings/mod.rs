@@ -55,7 +55,8 @@ fn each_opcode_is_compared_with_linux() {
     let (result, lines) = run(2, itself().io_uring().strace());
     result.unwrap();
     let ring = lines.iter().filter(|line| line.contains("] io_uring #") && line.contains(") = "));
-    let completed: std::collections::BTreeSet<_> = ring.filter_map(|line| line.split([' ', '(']).nth(3)).filter(|name| *name != "UNKNOWN").collect();
+    let completed: std::collections::BTreeSet<_> =
+        ring.filter_map(|line| line.split([' ', '(']).nth(3)).filter(|name| *name != "UNKNOWN").collect();
     let (_, offered) = run(1, Program::new(print_offered_count).io_uring());
     assert_eq!(offered, [completed.len().to_string()], "{completed:?}");
 }

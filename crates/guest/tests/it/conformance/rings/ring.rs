@@ -44,7 +44,17 @@ impl Ring {
         let mut parameters = [0; 30];
         parameters[2] = flags;
         let file: OwnedFd = owned(Ok(call!(SYS_io_uring_setup, entries, &mut parameters)?));
-        let map = |offset: i64| call!(SYS_mmap, 0, PAGE_BYTES, libc::PROT_READ | libc::PROT_WRITE, libc::MAP_SHARED, fd(&file), offset);
+        let map = |offset: i64| {
+            call!(
+                SYS_mmap,
+                0,
+                PAGE_BYTES,
+                libc::PROT_READ | libc::PROT_WRITE,
+                libc::MAP_SHARED,
+                fd(&file),
+                offset
+            )
+        };
         Ok(Self { pages: [map(0)?, map(0x1000_0000)?], file, parameters, pushed: 0 })
     }
 
@@ -131,7 +141,15 @@ impl Drop for Ring {
 }
 
 pub(super) fn new_page() -> i64 {
-    call!(SYS_mmap, 0, PAGE_BYTES, libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS, -1).unwrap()
+    call!(
+        SYS_mmap,
+        0,
+        PAGE_BYTES,
+        libc::PROT_READ | libc::PROT_WRITE,
+        libc::MAP_PRIVATE | libc::MAP_ANONYMOUS,
+        -1
+    )
+    .unwrap()
 }
 
 pub(super) fn text(address: i64, length: i64) -> String {

@@ -14,7 +14,10 @@ pub(super) fn connections(report: &mut Report, _: &Path) {
     let address = loopback(listener.local_addr().unwrap().port());
     let socket = ring.run(&[entry!(SOCKET, fd = libc::AF_INET, off = libc::SOCK_STREAM)])[0];
     let near: TcpStream = owned(Ok(socket.into()));
-    let accept = ring.submit(&[entry!(ACCEPT, fd = fd(&listener), ioprio = 1), entry!(CONNECT, fd = socket, addr = &address, off = 16)]);
+    let accept = ring.submit(&[
+        entry!(ACCEPT, fd = fd(&listener), ioprio = 1),
+        entry!(CONNECT, fd = socket, addr = &address, off = 16),
+    ]);
     let both = ring.completions(2);
     report.fact("a multishot accept, and a connect", (both[0][2], both[1]));
     let mut far: TcpStream = owned(Ok(both[0][1].into()));
@@ -42,15 +45,23 @@ pub(super) fn messages(report: &mut Report, _: &Path) {
     ring.submit(&[entry!(RECVMSG, fd = fd(&far), addr = &mut received)]);
     vector.fill([0; 2]);
     ring.submit(&[entry!(SENDMSG, fd = fd(&near), addr = &header(input(&address), &[input(b"salmon")]))]);
-    report.fact("a cut datagram", (ring.results(2), text(page, 6), received[1], received[6], text(page + 68, 4)));
+    report.fact(
+        "a cut datagram",
+        (ring.results(2), text(page, 6), received[1], received[6], text(page + 68, 4)),
+    );
 
     let (mut near, far) = UnixStream::pair().unwrap();
     far.set_nonblocking(true).unwrap();
-    let receive = |options: i32| entry!(RECV, flags = LINK, fd = fd(&far), addr = page, len = 4, options = options);
+    let receive =
+        |options: i32| entry!(RECV, flags = LINK, fd = fd(&far), addr = page, len = 4, options = options);
     report.fact("without waiting", ring.run(&[receive(libc::MSG_DONTWAIT)]));
     let vector = [[page + 4, 1], [page + 5, 3]];
     let mut message = header([0; 2], &vector);
-    ring.submit(&[entry!(RECVMSG, flags = LINK, fd = fd(&far), addr = &mut message, options = libc::MSG_WAITALL), receive(libc::MSG_WAITALL), entry!(NOP)]);
+    ring.submit(&[
+        entry!(RECVMSG, flags = LINK, fd = fd(&far), addr = &mut message, options = libc::MSG_WAITALL),
+        receive(libc::MSG_WAITALL),
+        entry!(NOP),
+    ]);
     for part in [&b"12"[..], b"345", b"6"] {
         near.write_all(part).unwrap();
         report.fact("completions so far", ring.ready());
@@ -62,15 +73,25 @@ pub(super) fn messages(report: &mut Report, _: &Path) {
 pub(super) fn provided_buffers(report: &mut Report, _: &Path) {
     const MULTISHOT: i64 = 2;
     let (mut ring, page, (mut near, far)) = (Ring::new(0), new_page(), UnixStream::pair().unwrap());
-    let provide = |count: i32, len: i32| entry!(PROVIDE_BUFFERS, fd = count, addr = page, len = len, off = 5, buffer = 1);
-    report.fact("a group", ring.run(&[provide(3, 2), entry!(REMOVE_BUFFERS, fd = 1, buffer = 1), entry!(REMOVE_BUFFERS, fd = 1)]));
+    let provide = |count: i32, len: i32| {
+        entry!(PROVIDE_BUFFERS, fd = count, addr = page, len = len, off = 5, buffer = 1)
+    };
+    report.fact(
+        "a group",
+        ring.run(&[
+            provide(3, 2),
+            entry!(REMOVE_BUFFERS, fd = 1, buffer = 1),
+            entry!(REMOVE_BUFFERS, fd = 1),
+        ]),
+    );
     ring.submit(&[entry!(RECV, flags = SELECT, fd = fd(&far), buffer = 1, ioprio = MULTISHOT)]);
     near.write_all(b"abcde").unwrap();
     report.fact("until it is empty", (ring.completions(3), text(page, 6)));
 
     let shared = new_page();
     for _ in 0..2 {
-        report.add("a ring of buffers", ring.register(REGISTER_PBUF_RING, &[shared, 2 | 2 << 32, 0, 0, 0], 1));
+        report
+            .add("a ring of buffers", ring.register(REGISTER_PBUF_RING, &[shared, 2 | 2 << 32, 0, 0, 0], 1));
     }
     store(shared, page, 8);
     // The length, the id, and the tail.
@@ -80,9 +101,22 @@ pub(super) fn provided_buffers(report: &mut Report, _: &Path) {
 
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let mut message = header([0, 16], &[]);
-    ring.submit(&[provide(1, 36), entry!(RECVMSG, flags = SELECT, fd = fd(&socket), addr = &mut message, buffer = 1, ioprio = MULTISHOT)]);
+    ring.submit(&[
+        provide(1, 36),
+        entry!(
+            RECVMSG,
+            flags = SELECT,
+            fd = fd(&socket),
+            addr = &mut message,
+            buffer = 1,
+            ioprio = MULTISHOT
+        ),
+    ]);
     socket.send_to(b"salmon", socket.local_addr().unwrap()).unwrap();
-    report.fact("a framed message", (ring.completions(2), [0, 4, 8, 12, 20].map(|offset| load(page + offset)), text(page + 32, 4)));
+    report.fact(
+        "a framed message",
+        (ring.completions(2), [0, 4, 8, 12, 20].map(|offset| load(page + offset)), text(page + 32, 4)),
+    );
 }
 
 /// `struct msghdr`.

@@ -41,7 +41,13 @@ pub(crate) fn link(original: Text<'_>, path: Text<'_>) -> Result<(), Errno> {
     linkat(Fd::CWD, original, Fd::CWD, path, Flags::default())
 }
 
-pub(crate) fn linkat(from: Fd, original: Text<'_>, directory: Fd, path: Text<'_>, flags: Flags) -> Result<(), Errno> {
+pub(crate) fn linkat(
+    from: Fd,
+    original: Text<'_>,
+    directory: Fd,
+    path: Text<'_>,
+    flags: Flags,
+) -> Result<(), Errno> {
     let follows = flags.only(libc::AT_SYMLINK_FOLLOW | libc::AT_EMPTY_PATH)?.has(libc::AT_SYMLINK_FOLLOW);
     let original = original.read()?;
     if original.is_empty() && flags.has(libc::AT_EMPTY_PATH) {
@@ -151,7 +157,12 @@ pub(crate) fn rename(from: Text<'_>, to: Text<'_>) -> Result<(), Errno> {
     renameat(Fd::CWD, from, Fd::CWD, to)
 }
 
-pub(crate) fn renameat(from_directory: Fd, from: Text<'_>, to_directory: Fd, to: Text<'_>) -> Result<(), Errno> {
+pub(crate) fn renameat(
+    from_directory: Fd,
+    from: Text<'_>,
+    to_directory: Fd,
+    to: Text<'_>,
+) -> Result<(), Errno> {
     renameat2(from_directory, from, to_directory, to, Flags::default())
 }
 

@@ -37,7 +37,7 @@ pub(super) fn preadv2(
     _high_offset: i64,
     flags: Flags,
 ) -> Result<usize, Errno> {
-read_with_flags(fd, &vector.read_vector(count)?, offset, flags)
+    read_with_flags(fd, &vector.read_vector(count)?, offset, flags)
 }
 
 /// The offset -1 is the position of the file. The flags for writes have no effect.
@@ -70,7 +70,7 @@ pub(super) fn pwritev2(
     _high_offset: i64,
     flags: Flags,
 ) -> Result<usize, Errno> {
-write_with_flags(fd, &vector.read_vector(count)?, offset, flags)
+    write_with_flags(fd, &vector.read_vector(count)?, offset, flags)
 }
 
 /// The offset -1 is the position of the file.

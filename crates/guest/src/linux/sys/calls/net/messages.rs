@@ -74,18 +74,24 @@ pub(crate) fn sendto(
     address: Ptr<u8>,
     address_length: u32,
 ) -> Result<usize, Errno> {
-let target = address.optional().map(|address| Bytes::Program(address, address_length as usize));
+    let target = address.optional().map(|address| Bytes::Program(address, address_length as usize));
     send(fd, &[IoVec { base: buffer, length }], flags, target, &Control::default())
 }
 
 pub(crate) fn sendmsg(fd: Fd, message: Ptr<Message>, flags: Flags) -> Result<usize, Errno> {
     let message = message.read()?;
-let target = message.name.optional().map(|name| Bytes::Program(name, message.name_length as usize));
-send_message(fd, &message.vector.read_vector(message.count)?, flags, target, message.control)
+    let target = message.name.optional().map(|name| Bytes::Program(name, message.name_length as usize));
+    send_message(fd, &message.vector.read_vector(message.count)?, flags, target, message.control)
 }
 
-pub(crate) fn send_message(fd: Fd, buffers: &[IoVec], flags: Flags, target: Option<Bytes<'_>>, control: IoVec) -> Result<usize, Errno> {
-let control = control.base.with_bytes(control.length, decode_control)?;
+pub(crate) fn send_message(
+    fd: Fd,
+    buffers: &[IoVec],
+    flags: Flags,
+    target: Option<Bytes<'_>>,
+    control: IoVec,
+) -> Result<usize, Errno> {
+    let control = control.base.with_bytes(control.length, decode_control)?;
     // Another thread may close the files while this one waits.
     with_files(|files| control.files.iter().for_each(|file| files.retain(*file)));
     let result = send(fd, buffers, flags, target, &control);
@@ -114,12 +120,19 @@ pub(crate) fn recvfrom(
 }
 
 pub(crate) fn recvmsg(fd: Fd, header: Ptr<Message>, flags: Flags) -> Result<usize, Errno> {
-let message = header.read()?;
-let name = IoVec { base: message.name, length: message.name_length as usize };
-receive_message(fd, &message.vector.read_vector(message.count)?, flags, name, message.control)?.write_to(header)
+    let message = header.read()?;
+    let name = IoVec { base: message.name, length: message.name_length as usize };
+    receive_message(fd, &message.vector.read_vector(message.count)?, flags, name, message.control)?
+        .write_to(header)
 }
 
-pub(crate) fn receive_message(fd: Fd, buffers: &[IoVec], flags: Flags, name: IoVec, control_buffer: IoVec) -> Result<Receipt, Errno> {
+pub(crate) fn receive_message(
+    fd: Fd,
+    buffers: &[IoVec],
+    flags: Flags,
+    name: IoVec,
+    control_buffer: IoVec,
+) -> Result<Receipt, Errno> {
     with_socket(fd, |file, family, is_stream| {
         let received = receive(file, is_stream, buffers, flags)?;
         let rights = install_files(&received.files, control_buffer.length, flags);
@@ -146,8 +159,8 @@ pub(crate) fn receive_message(fd: Fd, buffers: &[IoVec], flags: Flags, name: IoV
                 space.map(|space| encode(level, kind, &data[..space.min(data.len())])).unwrap_or_default(),
             );
         }
-receipt.control_length = control_buffer.base.write_bytes(&control, control_buffer.length)?;
-Ok(receipt)
+        receipt.control_length = control_buffer.base.write_bytes(&control, control_buffer.length)?;
+        Ok(receipt)
     })
 }
 

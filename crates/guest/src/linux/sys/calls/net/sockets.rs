@@ -37,26 +37,30 @@ pub(crate) fn socketpair(family: i32, kind: Flags, protocol: i32, ends: Ptr<[i32
 }
 
 pub(crate) fn bind(fd: Fd, address: Ptr<u8>, length: u32) -> Result<(), Errno> {
-    with_socket(fd, |file, family, _| match addresses::read(&Bytes::Program(address, length as usize), family)? {
-        Address::Internet(address) => bind_port(file, address),
-        // The socket has a port already. Its groups would never get a message, because no interface changes.
-        Address::Netlink(_) => Ok(()),
-        Address::Unix(_) if with_files(|files| files.local_address(file))?.is_some() => Err(libc::EINVAL),
-        Address::Unix(mut name) => {
-            match name.first() {
-                // Linux chooses an abstract name.
-                None => {
-                    name = format!("\0{:05x}", with_files(|files| files.stat(file)).inode & 0xf_ffff).into();
+    with_socket(fd, |file, family, _| {
+        match addresses::read(&Bytes::Program(address, length as usize), family)? {
+            Address::Internet(address) => bind_port(file, address),
+            // The socket has a port already. Its groups would never get a message, because no interface changes.
+            Address::Netlink(_) => Ok(()),
+            Address::Unix(_) if with_files(|files| files.local_address(file))?.is_some() => Err(libc::EINVAL),
+            Address::Unix(mut name) => {
+                match name.first() {
+                    // Linux chooses an abstract name.
+                    None => {
+                        name =
+                            format!("\0{:05x}", with_files(|files| files.stat(file)).inode & 0xf_ffff).into();
+                    }
+                    Some(0) => {}
+                    Some(_) => {
+                        let entry = NewEntry::Socket { mode: entries::masked(Mode(0o777)) };
+                        let created = entries::create(&Path::new(Fd::CWD, name.clone())?, &entry);
+                        created
+                            .map_err(|errno| if errno == libc::EEXIST { libc::EADDRINUSE } else { errno })?;
+                    }
                 }
-                Some(0) => {}
-                Some(_) => {
-                    let entry = NewEntry::Socket { mode: entries::masked(Mode(0o777)) };
-                    let created = entries::create(&Path::new(Fd::CWD, name.clone())?, &entry);
-                    created.map_err(|errno| if errno == libc::EEXIST { libc::EADDRINUSE } else { errno })?;
-                }
+                let (key, _) = addresses::unix_key(name.clone())?;
+                with_files(|files| files.bind_unix(file, name, key))
             }
-            let (key, _) = addresses::unix_key(name.clone())?;
-            with_files(|files| files.bind_unix(file, name, key))
         }
     })
 }
@@ -88,7 +92,7 @@ pub(crate) fn accept4(fd: Fd, address: Ptr<u8>, length: Ptr<u32>, flags: Flags) 
 }
 
 pub(crate) fn connect(fd: Fd, address: Ptr<u8>, length: u32) -> Result<(), Errno> {
-connect_to(fd, &Bytes::Program(address, length as usize))
+    connect_to(fd, &Bytes::Program(address, length as usize))
 }
 
 pub(crate) fn connect_to(fd: Fd, address: &Bytes<'_>) -> Result<(), Errno> {

@@ -51,7 +51,11 @@ impl From<Errno> for Refusal {
     }
 }
 
-pub(crate) fn execve(path: Text<'_>, arguments: Ptr<Ptr<u8>>, environment: Ptr<Ptr<u8>>) -> Result<(), Errno> {
+pub(crate) fn execve(
+    path: Text<'_>,
+    arguments: Ptr<Ptr<u8>>,
+    environment: Ptr<Ptr<u8>>,
+) -> Result<(), Errno> {
     require_executable("execve");
     execveat(Fd::CWD, path, arguments, environment, Flags::default())
 }

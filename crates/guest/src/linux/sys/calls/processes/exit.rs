@@ -65,7 +65,7 @@ pub(crate) fn waitid(
 
 /// Ends the running thread of an executable, and with the last one its process. The last leader ends the kernel.
 pub(in crate::linux::sys::calls) fn end_thread(code: i32) -> ! {
-with_kernel(|kernel| kernel.kill_hidden_after(process::current(), Exit::Code(code.to_le_bytes()[0])));
+    with_kernel(|kernel| kernel.kill_hidden_after(process::current(), Exit::Code(code.to_le_bytes()[0])));
     let (id, exit, is_last) =
         with_kernel(|kernel| (kernel.process.id, kernel.process.exit, kernel.is_single_threaded()));
     let exit = exit.or(is_last.then_some(Exit::Code(code.to_le_bytes()[0])));

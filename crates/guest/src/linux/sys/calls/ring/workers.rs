@@ -17,7 +17,9 @@ pub(super) fn spawn() {
     let spawned = if personality().has_processes { spawn_fiber() } else { spawn_native() };
     let id = spawned.unwrap_or_else(|errno| {
         let error = io::Error::from_raw_os_error(errno);
-        process::end(ExitReason::NotExecutable(format!("the machine could not start a worker for io_uring: {error}")))
+        process::end(ExitReason::NotExecutable(format!(
+            "the machine could not start a worker for io_uring: {error}"
+        )))
     });
     with_rings(|rings| rings.add_worker(id));
 }
