@@ -18,6 +18,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::counting::{self, Position, Step};
 use super::stall;
+use crate::linux::kernel::AddressSpace;
 use crate::linux::process::{self, with_kernel};
 use crate::linux::sys::dispatch;
 use crate::linux::sys::machine::context::{self, Context};
@@ -199,6 +200,8 @@ impl Search {
                 OpAccess::Read | OpAccess::CondRead => step.reads.extend(address),
                 _ => {
                     let length = Some(used.memory_size().size()).filter(|length| *length > 0)?;
+                    // The countdown of a site is outside of the program's memory, so no state has it. Its trap ends such a loop.
+                    let address = address.filter(|address| *address < AddressSpace::ALL.end);
                     step.writes.extend(address);
                     if self.written.insert((address?, length)) {
                         self.states.clear();
