@@ -16,12 +16,21 @@ use samestep_test_support::HANG_TIMEOUT;
 
 use super::{Report, conformance, settle};
 
-conformance!(streams, edge_triggered_events, unix_streams);
+conformance!(streams, disconnect, edge_triggered_events, unix_streams);
 
 pub(super) fn connection() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     (client, listener.accept().unwrap().0)
+}
+
+fn disconnect(report: &mut Report, _: &Path) {
+    let (mut client, mut server) = connection();
+    report.add("a connect to no address", rustix::net::connect_unspec(&server));
+    report.add("the peer", client.read(&mut [0]));
+    for _ in 0..2 {
+        report.add("the socket itself", server.read(&mut [0]));
+    }
 }
 
 fn streams(report: &mut Report, _: &Path) {

@@ -300,6 +300,25 @@ impl Files {
         }
     }
 
+    /// A connect(2) to `AF_UNSPEC`. It resets a TCP connection at once, although the socket stays open.
+    pub fn disconnect(&mut self, id: FileId) -> Result<(), Errno> {
+        let socket = self.socket(id)?;
+        match socket.state {
+            State::Datagrams(_) => return self.connect_datagrams(id, None),
+            _ if socket.family == Family::Unix => return Err(libc::EINVAL),
+            State::Listening(_) => return self.shut_down(id, true, false),
+            _ => {}
+        }
+        match std::mem::replace(&mut socket.state, State::Idle) {
+            State::Connected(connection) => self.close_stream(&connection, true),
+            State::Connecting(attempt) => self.abandon(id, &attempt),
+            _ => return Ok(()),
+        }
+        self.existing_socket(id).error = Some(libc::ECONNRESET);
+        self.touch(id);
+        Ok(())
+    }
+
     pub fn shut_down(&mut self, id: FileId, reading: bool, writing: bool) -> Result<(), Errno> {
         let socket = self.socket(id)?;
         let is_unix = socket.family == Family::Unix;

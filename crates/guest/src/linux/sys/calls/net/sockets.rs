@@ -97,8 +97,8 @@ pub(crate) fn connect(fd: Fd, address: Ptr<u8>, length: u32) -> Result<(), Errno
 
 pub(crate) fn connect_to(fd: Fd, address: &Bytes<'_>) -> Result<(), Errno> {
     with_socket(fd, |file, family, is_stream| {
-        if !is_stream && address.with(0, |bytes| Ok(bytes.starts_with(&[0; 2])))? {
-            return with_files(|files| files.connect_datagrams(file, None));
+        if address.with(0, |bytes| Ok(bytes.starts_with(&[0; 2])))? {
+            return with_files(|files| files.disconnect(file));
         }
         let target = addresses::target(addresses::read(address, family)?)?;
         if !is_stream {
