@@ -28,7 +28,8 @@ fn a_service_needs_the_switch_of_docker() {
 fn an_fsync_overtakes_a_write_unless_they_are_linked() {
     require!(store("linked", UNCONFINED)).expect("test --runs 16 --repeat-every 4", 0, "PASSED");
     let project = require!(store("unlinked", UNCONFINED));
-    project.expect("test --runs 128 --fail-fast --jobs 1", 1, LOST);
+    let story = project.expect("test --runs 128 --fail-fast --jobs 1", 1, LOST);
+    assert!(story.contains("io_uring begins WRITE(4</db/data>, 4096 bytes at offset 0)"), "{story}");
     project.expect("replay sim-failures/1 --strace db", 1, "io_uring #2 FSYNC(4</db/data>) = 0");
 }
 

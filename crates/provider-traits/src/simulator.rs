@@ -103,6 +103,8 @@ pub trait Simulator {
     fn note_site(&self, site: u32, note: SiteNote);
     /// Whether a kernel that starts now also has sites at thread starts, system calls and Rust's atomic operations.
     fn has_delay_sites(&self) -> bool;
+    /// Adds a delayed operation of io_uring to the story.
+    fn log_late_operation(&self, text: String);
     /// Adds a context switch to the story. Calls `describe` only if the story shows context switches.
     fn log_switch(&self, describe: &mut dyn FnMut() -> String);
     /// Adds the waiting threads to the report. Calls `describe` only if the run has failed because this node hangs.

@@ -295,11 +295,7 @@ pub enum Report {
     /// A program has tried io_uring without [`Start::allows_rings`].
     RefusedRing,
     /// A worker of io_uring waits before an operation, or after it.
-    LateOperation {
-        operation: String,
-        time: Duration,
-        is_after: bool,
-    },
+    LateOperation(String),
     /// Process 1 has no handler for this signal of the test, so Linux discards it.
     Discarded(u8),
     /// A process has made memory executable.

@@ -189,6 +189,7 @@ pub(crate) fn shrink(
     let is_lowered = search.lower_delays() && search.is_lone;
     let needed = (!search.is_over()).then_some(search.best().fault_count);
     if search.is_compose {
+        search.drop_ring_delays();
         search.drop_minor_faults();
         search.drop_thread_decisions();
     } else {

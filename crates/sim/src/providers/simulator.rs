@@ -21,7 +21,7 @@ use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::fault_log::effects::Effect;
 use crate::kernel::fault_log::incident::Happened;
 use crate::kernel::task_waker::WorldId;
-use crate::random::choice::ChoiceFamily;
+use crate::random::choice::{ChoiceFamily, ChoiceKey};
 use crate::world::{enter, registry, try_enter};
 
 /// The handle of one node, or of the test itself.
@@ -298,6 +298,10 @@ impl Simulator for NodeHandle {
         enter(self.world, |core| core.programs.sites.has_delays())
     }
 
+    fn log_late_operation(&self, text: String) {
+        enter(self.world, |core| core.kernel.incident(self.node, || Happened::LateOperation(text)));
+    }
+
     fn log_switch(&self, describe: &mut dyn FnMut() -> String) {
         if enter(self.world, |core| core.programs.logs_switches) {
             let text = describe();
@@ -324,6 +328,13 @@ impl Simulator for NodeHandle {
 /// The node whose program makes the scheduling decisions at `site`. `None` for those of the simulator.
 pub(crate) fn node_of_decision(site: u32) -> Option<NodeId> {
     (site.checked_sub(PROGRAMS)? / KINDS).checked_sub(1).map(NodeId)
+}
+
+/// Whether a program's decision is the delay of an operation of io_uring.
+pub(crate) fn is_ring_delay(key: &ChoiceKey) -> bool {
+    const KIND: u32 = 3;
+    key.family == ChoiceFamily::Schedule
+        && key.place.checked_sub(PROGRAMS).is_some_and(|site| site % KINDS == KIND)
 }
 
 /// First site of programs' choices, after those of the world's own tasks.

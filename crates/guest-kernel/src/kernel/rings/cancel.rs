@@ -95,7 +95,12 @@ impl Operation {
             Stage::Queued | Stage::Running => !self.is_on_device,
             Stage::Armed(_) | Stage::Woken => true,
             Stage::Timing { .. } => self.opcode == Opcode::Timeout,
-            Stage::Held | Stage::Invalid(_) | Stage::Released | Stage::Expired | Stage::Ended(_) => false,
+            Stage::Held
+            | Stage::Unseen
+            | Stage::Invalid(_)
+            | Stage::Released
+            | Stage::Expired
+            | Stage::Ended(_) => false,
         }
     }
 }

@@ -17,13 +17,14 @@ pub struct Call {
     /// The file that the operation holds.
     pub file: Option<FileId>,
     pub is_retry: bool,
+    has_worker: bool,
 }
 
 impl Call {
     /// Whether other threads may run before [`Rings::handle_result`] gets this result. They must not if the operation is
     /// about to wait for its file, to return a buffer, or to move a descriptor into a slot.
     pub fn may_complete_late(&self, result: Result<i32, Errno>) -> bool {
-        result != Err(libc::EAGAIN) && !self.opcode.is_receive() && self.entry.slot == 0
+        self.has_worker && result != Err(libc::EAGAIN) && !self.opcode.is_receive() && self.entry.slot == 0
     }
 }
 
@@ -54,6 +55,13 @@ impl Rings<'_> {
         {
             self.ring(ring).buffers.check_registered(&entry)?;
         }
+        // ext4 has no buffered write that never waits.
+        if opcode.way() == Way::Transfer(ready::OUT)
+            && entry.has_option(libc::RWF_NOWAIT)
+            && self.files.named(file).is_ok_and(|file| file.flags & libc::O_DIRECT == 0)
+        {
+            return Err(libc::EAGAIN);
+        }
         let is_unsupported = match opcode.way() {
             Way::Transfer(_) => {
                 self.ring(ring).has(setup::IOPOLL) && self.files.status_flags(file) & libc::O_DIRECT == 0
@@ -66,7 +74,7 @@ impl Rings<'_> {
     /// Performs an operation of the ring itself, or returns the system call of another one.
     pub(super) fn attempt(&mut self, id: OperationId, memory: &dyn UserMemory) -> Option<Call> {
         self.operation(id).stage = Stage::Running;
-        let &mut Operation { ring, opcode, entry, file, is_retry, .. } = self.operation(id);
+        let &mut Operation { ring, opcode, entry, file, is_retry, has_worker, .. } = self.operation(id);
         let result = match (opcode, file) {
             (Opcode::Nop, _) => Ok(0),
             (Opcode::Timeout, _) => {
@@ -90,7 +98,7 @@ impl Rings<'_> {
             (Opcode::Close, _) if entry.slot != 0 => self.close_slot(ring, entry.slot - 1),
             (Opcode::Close, _) if self.find(entry.fd).is_ok() => Err(libc::EBADF),
             _ => match self.select_buffer(id, memory) {
-                Ok(copies) => return Some(Call { id, opcode, entry, copies, file, is_retry }),
+                Ok(copies) => return Some(Call { id, opcode, entry, copies, file, is_retry, has_worker }),
                 Err(errno) => Err(errno),
             },
         };

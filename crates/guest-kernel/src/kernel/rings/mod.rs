@@ -41,7 +41,7 @@ use slots::Slots;
 pub use submit::Submission;
 use task_work::TaskWork;
 pub use workers::Delay;
-use workers::{Delays, Pool};
+use workers::{Delays, Pool, SerialKey};
 
 /// The rings of a node, with the parts of the kernel that they use.
 pub struct Rings<'a> {
@@ -122,7 +122,7 @@ struct Operation {
     /// The bytes of earlier attempts, for `MSG_WAITALL`.
     moved: i32,
     /// See [`Pool::serial`].
-    serial_key: Option<(ThreadId, u64)>,
+    serial_key: Option<SerialKey>,
     /// Whether Linux passes it to the device at once, so that no cancellation finds it.
     is_on_device: bool,
     has_worker: bool,
@@ -140,6 +140,8 @@ enum Stage {
     Held,
     /// Its entry has this error, so its whole chain fails.
     Invalid(Errno),
+    /// A worker starts it, in the role of the thread of `SQPOLL`.
+    Unseen,
     /// Task work starts it.
     Released,
     /// It waits for a worker to begin its system call.

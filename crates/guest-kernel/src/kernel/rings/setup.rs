@@ -103,7 +103,9 @@ impl Rings<'_> {
             operation.serial_key = None;
             operation.is_on_device = false;
             operation.has_lost_memory = true;
-            if !matches!(operation.stage, Stage::Timing { .. }) {
+            if operation.stage == Stage::Unseen {
+                self.schedule(id, Stage::Released);
+            } else if !matches!(operation.stage, Stage::Timing { .. }) {
                 let _unless_held = self.cancel(id);
             }
         }

@@ -65,6 +65,7 @@ impl Rings<'_> {
                 self.operation(head).entry.flags &= !sqe::HARDLINK;
                 self.complete(head, Ending::CANCELLED);
             } else if !self.hold_for_drain(submission.ring, &chain)
+                && !self.queue_for_polling(head)
                 && let Some(call) = self.start(head, memory)
             {
                 return Some(call);

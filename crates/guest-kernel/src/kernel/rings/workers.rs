@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use super::abi::{UserMemory, sqe};
+use super::abi::{UserMemory, setup, sqe};
 use super::opcode::Way;
 use super::{Call, Operation, OperationId, Rings, Stage};
-use crate::kernel::{ThreadId, ready};
+use crate::kernel::{FileId, ThreadId, ready};
 use crate::wire::Decision;
 
 /// The workers of one process. They last as long as it does.
@@ -18,8 +18,18 @@ pub(super) struct Pool {
     /// Whether one more worker must be free for task work, while all threads of the program wait or compute.
     pub(super) needs_spare: bool,
     queue: VecDeque<OperationId>,
-    /// The operations that run one after the other, by submitter and inode. Only the first of each has been in `queue`.
-    pub(super) serial: BTreeMap<(ThreadId, u64), VecDeque<OperationId>>,
+    /// The operations that run one after the other. Only the first of each key has been in `queue`.
+    pub(super) serial: BTreeMap<SerialKey, VecDeque<OperationId>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum SerialKey {
+    /// The buffered writes of a submitter to an inode.
+    Writes(ThreadId, u64),
+    /// A submitter that allows only one worker.
+    SingleWorker(ThreadId),
+    /// The submissions to a ring with `SQPOLL`.
+    Polling(FileId),
 }
 
 /// The time for which a worker is late, before its system call or after it.
@@ -32,6 +42,8 @@ pub struct Delay {
 #[derive(Debug, Default)]
 pub(in crate::kernel) struct Delays {
     pub(in crate::kernel) decisions: VecDeque<u64>,
+    /// Whether no delay exceeds the usual latency of a disk.
+    pub(in crate::kernel) are_short: bool,
     /// The time at which the delays so far are paid off. Time pays at the rate 1 / [`SHARE`].
     paid_at: Duration,
 }
@@ -59,7 +71,7 @@ impl Rings<'_> {
         while self.pool().busy.len() < WORKERS_MAX
             && let Some(id) = self.pool().queue.pop_front()
         {
-            if self.stage(id) == Some(Stage::Queued) {
+            if matches!(self.stage(id), Some(Stage::Queued | Stage::Unseen)) {
                 self.pool().busy.insert(worker);
                 return Some(id);
             }
@@ -70,13 +82,17 @@ impl Rings<'_> {
 
     /// Begins that operation, unless it was cancelled in the meantime.
     pub fn begin_job(&mut self, id: OperationId, memory: &dyn UserMemory) -> Option<Call> {
-        if self.stage(id)? != Stage::Queued {
-            return None;
-        }
-        let ring = self.operation(id).ring;
+        let (stage, ring) = (self.stage(id)?, self.operation(id).ring);
         // Nothing could end a wait of an operation on a closed ring.
         self.operation(id).is_cancelled = self.ring(ring).is_closed;
-        self.attempt(id, memory)
+        match stage {
+            Stage::Queued => self.attempt(id, memory),
+            Stage::Unseen => {
+                self.release_serial(id);
+                self.start(id, memory)
+            }
+            _ => None,
+        }
     }
 
     pub fn end_job(&mut self, worker: ThreadId) {
@@ -107,22 +123,41 @@ impl Rings<'_> {
             _ => return false,
         };
         let has_single_worker = self.ring(ring).worker_limits[0] == 1 && !is_on_device;
-        let key = if has_single_worker { Some(ALL_INODES) } else { inode }.map(|inode| (thread, inode));
+        let key = if has_single_worker {
+            Some(SerialKey::SingleWorker(thread))
+        } else {
+            inode.map(|inode| SerialKey::Writes(thread, inode))
+        };
         let operation = self.operation(id);
         operation.stage = Stage::Queued;
         operation.has_worker = true;
         operation.is_on_device = is_on_device;
-        operation.serial_key = key;
+        self.enqueue(id, key);
+        true
+    }
+
+    /// Queues the head of a chain if its ring has `SQPOLL`, where the submitter starts nothing. Returns whether it does.
+    pub(super) fn queue_for_polling(&mut self, id: OperationId) -> bool {
+        let ring = self.operation(id).ring;
+        let is_polled = self.ring(ring).has(setup::SQPOLL);
+        if is_polled {
+            self.operation(id).stage = Stage::Unseen;
+            self.enqueue(id, Some(SerialKey::Polling(ring)));
+        }
+        is_polled
+    }
+
+    fn enqueue(&mut self, id: OperationId, key: Option<SerialKey>) {
+        self.operation(id).serial_key = key;
         if let Some(key) = key {
             let queue = self.pool().serial.entry(key).or_default();
             queue.push_back(id);
             if queue.len() > 1 {
-                return true;
+                return;
             }
         }
         self.pool().queue.push_back(id);
         self.wake_worker(self.process.id);
-        true
     }
 
     /// Lets the operation begin that waits for this one in [`Pool::serial`].
@@ -168,7 +203,7 @@ impl Delays {
         let time = Duration::from_micros(16 << (decision / 2));
         let paid_at = self.paid_at.max(now) + time * SHARE;
         if time > FREE_DELAY_MAX {
-            if self.paid_at > now + BURST * SHARE {
+            if self.are_short || self.paid_at > now + BURST * SHARE {
                 return None;
             }
             self.paid_at = paid_at;
@@ -178,8 +213,6 @@ impl Delays {
 }
 
 pub(super) const WORKERS_MAX: usize = 16;
-/// No file has this number.
-const ALL_INODES: u64 = 0;
 /// Long delays take at most one part in this many of the time, so that correct programs meet their timeouts.
 const SHARE: u32 = 4;
 /// The time by which they may be ahead of their share.

@@ -147,13 +147,8 @@ impl Reporter {
                 Report::Warning { message, stack } => self.warn(&message, &stack),
                 Report::Refused { call, errno } => self.warn_of_refusal(&call, errno),
                 Report::RefusedRing => self.warn_of_refused_ring(),
-                Report::LateOperation { operation, time, is_after } => {
-                    self.providers.print_waits(&mut || {
-                        vec![format!(
-                            "io_uring {} {operation} {time:?} late",
-                            if is_after { "completes" } else { "begins" }
-                        )]
-                    })
+                Report::LateOperation(text) => {
+                    self.simulator.iter().for_each(|it| it.log_late_operation(text.clone()))
                 }
                 Report::Unsupported { call, errno, stack } => self.handle_unsupported(call, errno, &stack)?,
                 Report::Crashed { process, is_first, signal, stack } => {

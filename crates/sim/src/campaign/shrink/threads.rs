@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::faults::is_noise;
 use super::{Search, is_stall};
+use crate::providers::is_ring_delay;
 use crate::random::choice::{ChoiceFamily, ChoiceKey};
 use crate::scenario::faults::strategy::Strategy;
 use crate::world::nodes::code_sites::SiteFault;
@@ -43,6 +44,16 @@ impl Search<'_> {
             }
         }
         true
+    }
+
+    /// Isolates the late operations of io_uring. They explain a failure better than the order of their workers does.
+    pub(super) fn drop_ring_delays(&mut self) {
+        if self.tape().keys().any(is_ring_delay) {
+            self.try_without(|key| is_noise(key) && !is_ring_delay(key));
+        }
+        if !self.try_without(is_ring_delay) {
+            self.drop_groups(|key| is_ring_delay(key).then_some((key.number, key.place)));
+        }
     }
 
     /// Removes preemptions and changes of the order, unless the story has faults that explain the failure.

@@ -60,6 +60,8 @@ pub(crate) enum Happened {
     },
     /// A thread of an executable was preempted, or ran out of turn, as this sentence says.
     Switched(String),
+    /// A worker of io_uring was delayed.
+    LateOperation(String),
     /// A partition closed these links, each from the first node to the second.
     Partitioned {
         id: u64,

@@ -142,6 +142,7 @@ pub(super) fn story(log: &FaultLog, nodes: &[String]) -> Vec<Entry> {
     {
         entries.push(Entry::new(end, Kind::Heal, Vec::new(), "all faults are healed".to_owned()));
     }
+    entries.extend(late_operations(incidents, &entries, &names));
     entries.extend(exits::entries(incidents));
     entries.sort_by_key(|entry| (entry.time, entry.event));
     entries
@@ -173,6 +174,29 @@ fn signal(incident: &Incident, names: &Names<'_>) -> Option<Entry> {
 fn operation(incident: &Incident) -> Option<Entry> {
     let Happened::Operated(text) = &incident.what else { return None };
     Some(Entry::new(incident, Kind::Fault, incident.node.into_iter().collect(), text.clone()))
+}
+
+/// A run that is not fully shrunk has many. The last ones before each crash and before the end matter most.
+fn late_operations(incidents: &[Incident], faults: &[Entry], names: &Names<'_>) -> Vec<Entry> {
+    const SHOWN_MAX: usize = 3;
+    let entry = |incident: &Incident| {
+        let (Happened::LateOperation(text), Some(node)) = (&incident.what, incident.node) else {
+            return None;
+        };
+        let entry = Entry::new(incident, Kind::Pause, vec![node], format!("on {}, {text}", names.of(node)));
+        Some(Entry { until: Some(incident.time), ..entry })
+    };
+    let all: Vec<Entry> = incidents.iter().filter_map(entry).collect();
+    let have_no_crash_between = |one: &Entry, next: &Entry| {
+        !faults.iter().any(|fault| fault.kind == Kind::Crash && (one.time..next.time).contains(&fault.time))
+    };
+    let shorten = |group: &[Entry]| {
+        let omitted = group.len().saturating_sub(SHOWN_MAX);
+        let mut shown = group[omitted..].to_vec();
+        shown[0].details.extend((omitted > 0).then(|| format!("earlier late operations: {omitted}")));
+        shown
+    };
+    all.chunk_by(have_no_crash_between).flat_map(shorten).collect()
 }
 
 fn at_code_site(incident: &Incident, names: &Names<'_>) -> Option<Entry> {

@@ -9,7 +9,8 @@ use samestep_guest::{Program, RunError};
 use samestep_test_support::{child, require, size};
 
 use super::ring::{
-    DEFERRED, Entry, GETEVENTS, LINK, MILLISECOND, REGISTER_FILES, Ring, SUBMIT_ALL, entry, new_page, store,
+    DEFERRED, Entry, GETEVENTS, LINK, MILLISECOND, REGISTER_FILES, Ring, SQPOLL, SUBMIT_ALL, entry, new_page,
+    store,
 };
 use crate::node::{itself, run, support};
 use crate::raw::{Register, call, fd, file_with};
@@ -22,7 +23,7 @@ fn random_entries_and_corrupt_queues_do_not_harm_the_kernel() {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             values[usize::try_from(state >> 33).unwrap() % values.len()]
         };
-        for flags in [0, SUBMIT_ALL, SUBMIT_ALL | DEFERRED].repeat(10) {
+        for flags in [0, SQPOLL, SUBMIT_ALL, SUBMIT_ALL | DEFERRED].repeat(10) {
             abuse(Ring::new(flags), &mut pick);
         }
     });
@@ -82,6 +83,25 @@ fn abuse(mut ring: Ring, pick: &mut impl FnMut(&[i64]) -> i64) {
             _ => {}
         }
     }
+}
+
+#[test]
+fn polled_sends_read_their_buffers_late_and_in_order() {
+    fn reuse_buffer() {
+        let (mut ring, page, (mut near, far)) = (Ring::new(SQPOLL), new_page(), UnixStream::pair().unwrap());
+        let mut bytes = [0; 3];
+        store(page, 0x03_02_01, 3);
+        ring.submit(&[0, 1, 2].map(|offset| entry!(SEND, fd = fd(&far), addr = page + offset, len = 1)));
+        store(page + 2, 9, 1);
+        near.read_exact(&mut bytes).unwrap();
+        println!("{bytes:?}");
+    }
+    require!(support());
+    let mut lines: Vec<_> =
+        (0..8).flat_map(|seed| run(seed, Program::new(reuse_buffer).io_uring()).1).collect();
+    lines.retain(|line| line != "[1, 2, 3]");
+    lines.dedup();
+    assert_eq!(lines, ["[1, 2, 9]"]);
 }
 
 #[test]

@@ -185,6 +185,7 @@ numbers! { i64:
 numbers! { usize: SQ_TAIL = 11, SQ_FLAGS = 14, SQ_DROPPED = 15, SQ_ARRAY = 16, CQ_HEAD = 20, CQ_TAIL = 21, CQ_ARRAY = 25 }
 
 pub(super) const GETEVENTS: u32 = 1;
+pub(super) const SQPOLL: u32 = 1 << 1;
 pub(super) const SUBMIT_ALL: u32 = 1 << 7;
 /// `TASKRUN_FLAG`, `SINGLE_ISSUER` and `DEFER_TASKRUN`.
 pub(super) const DEFERRED: u32 = 1 << 9 | 1 << 12 | 1 << 13;
