@@ -3,6 +3,7 @@
 mod emission;
 mod lmdb_log;
 mod store;
+mod uring;
 mod wal;
 
 use samestep_sim::{Check, Test};

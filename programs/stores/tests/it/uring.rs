@@ -1,4 +1,4 @@
-//! A server whose file has one byte per element of a set. A node has no io_uring, so the runtime falls back to threads.
+//! A server whose file has one byte per element of a set. Its node blocks io_uring, so the runtime falls back to threads.
 //!
 //! A request is a verb and an element, of 9 bytes. The response is the file, after its length.
 

@@ -2,13 +2,14 @@
 //! the commit policy, and half of them have disks that fail and fill up.
 
 mod model;
+mod ring;
 
 use std::error::Error;
 use std::thread;
 use std::time::Duration;
 
 use programs_common::Fallible;
-use samestep_sim::{Chaos, FaultFamily};
+use samestep_sim::{Chaos, FaultFamily, Test};
 use samestep_wal::{CommitPolicy, Index, LogId, NewRecord, OpenError, Options, StateRecord, Wal};
 
 use crate::store::{self, DISK_FAILED, id_of, payload, random, report, start_number, variant};
@@ -16,19 +17,24 @@ use crate::store::{self, DISK_FAILED, id_of, payload, random, report, start_numb
 #[test]
 fn durable_records_survive_in_order() {
     programs_support::require_guests!();
-    crate::search(32, |test| {
-        let variant = test.pick(16);
-        // A latent error loses durable sectors, which no log survives.
-        let bad_disks = Chaos::swarm().with_bad_disks().without(FaultFamily::LatentError);
-        let chaos = if variant & BAD_DISKS == 0 { Chaos::swarm() } else { bad_disks };
-        store::define::<model::Model>(test, serve, variant, chaos);
-    });
+    crate::search(32, |test| define(test, serve));
+}
+
+fn define(test: &mut Test, main: fn() -> Fallible) {
+    let variant = test.pick(16);
+    // A latent error loses durable sectors, which no log survives.
+    let bad_disks = Chaos::swarm().with_bad_disks().without(FaultFamily::LatentError);
+    let chaos = if variant & BAD_DISKS == 0 { Chaos::swarm() } else { bad_disks };
+    store::define::<model::Model>(test, main, variant, chaos);
+}
+
+fn options() -> Options {
+    let options = Options::create(LogId::new([7; 16])).segment_bytes(16 << 10).buffer_bytes(2 << 10);
+    options.commit(policy()).prepares_segments(variant() & PREPARES_SEGMENTS != 0)
 }
 
 fn serve() -> Fallible {
-    let options = Options::create(LogId::new([7; 16])).segment_bytes(16 << 10).buffer_bytes(2 << 10);
-    let options = options.commit(policy()).prepares_segments(variant() & PREPARES_SEGMENTS != 0);
-    match Wal::open("data/log", options) {
+    match Wal::open("data/log", options()) {
         Err(corrupt @ OpenError::Corrupt { .. }) => return Err(corrupt.into()),
         Err(error) => drop(tolerate::<()>(Err(error.into()))),
         Ok((wal, _)) => drop(tolerate(work(wal))),
