@@ -35,6 +35,7 @@ fn main() -> ExitCode {
 }
 
 const LANES: &[&dyn Lane] = &[
+    &guest::RING,
     &guest::SHOP,
     &outbox::EMBEDDED,
     &raft::BIT_ROT,
@@ -52,6 +53,7 @@ const LANES: &[&dyn Lane] = &[
 /// Exhaustive lanes. Each has a sample of its work in [`LANES`]: `NAME` for `NAME-full`, and otherwise `NAME-sampled`.
 /// `SAMESTEP_LONG=1` adds them to a check. `soak` runs those with random seeds.
 const LONG_LANES: &[&dyn Lane] = &[
+    &guest::RING_FULL,
     &guest::SHOP_FULL,
     &raft::BIT_ROT_FULL,
     &raft::CRASH_MATRIX_FULL,

@@ -9,6 +9,17 @@
     reason = "the simulated kernel answers these calls"
 )]
 
+#[cfg(target_os = "linux")]
+mod shards;
+
+/// uring-rt is empty on other systems, where these lanes skip.
+#[cfg(not(target_os = "linux"))]
+mod shards {
+    pub(super) fn main(_count: u16) -> std::io::Result<()> {
+        Err(std::io::ErrorKind::Unsupported.into())
+    }
+}
+
 use std::cell::RefCell;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -35,6 +46,18 @@ pub(crate) const SHOP_FULL: Random = Random(Scenario {
     run: |context, transcript| run_twice(|| shop(true), context, transcript),
 });
 
+pub(crate) const RING: Random = Random(Scenario {
+    name: "guest/ring",
+    about: "uring-rt on the io_uring of a node, with sockets and a file, before and after a power cut",
+    run: |context, transcript| run_twice(|| shards::main(1), context, transcript),
+});
+
+pub(crate) const RING_FULL: Random = Random(Scenario {
+    name: "guest/ring-full",
+    about: "the program of guest/ring, with two shards",
+    run: |context, transcript| run_twice(|| shards::main(2), context, transcript),
+});
+
 fn run_twice(
     main: fn() -> io::Result<()>,
     context: &LaneContext,
@@ -45,7 +68,7 @@ fn run_twice(
     for _boot in 0..2 {
         let lines = Rc::new(RefCell::new(Vec::new()));
         let output = Rc::clone(&lines);
-        let program = Program::new(main).fail_on_panic();
+        let program = Program::new(main).arg(context.seed().get().to_string()).io_uring().fail_on_panic();
         let program = program.on_line(move |line| output.borrow_mut().push(line.to_owned()));
         world.block_on(|providers| program.run(providers))?;
         lines.take().iter().for_each(|line| transcript.line(line));

@@ -3,6 +3,8 @@
 use samestep_lanes_scenario::{Random, Scenario};
 use samestep_replay_traits::{LaneContext, LaneError, Transcript};
 
+pub(crate) const RING: Random = Random(Scenario { name: "guest/ring", about: ABOUT, run: skip });
+pub(crate) const RING_FULL: Random = Random(Scenario { name: "guest/ring-full", about: ABOUT, run: skip });
 pub(crate) const SHOP: Random = Random(Scenario { name: "guest/shop", about: ABOUT, run: skip });
 pub(crate) const SHOP_FULL: Random = Random(Scenario { name: "guest/shop-full", about: ABOUT, run: skip });
 
