@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+pub(super) mod poll;
 pub(super) mod transfers;
 
 use super::arguments::{Buffers, Data, Fd, Flags, IoVec, Ptr};

@@ -1,23 +1,21 @@
 //! poll(2), select(2) and epoll(7): calls that wait for several files.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
-use super::arguments::{Fd, Flags, Ptr, timespec, timeval};
-use super::install;
-use super::signals::with_mask;
-use super::time::{after, after_millis, now};
-use super::waiting::{OnSignal, holding, until_ready};
 use crate::linux::kernel::{Files, ready};
 use crate::linux::process::{with_files, with_kernel};
+use crate::linux::sys::calls::arguments::{Fd, Flags, Ptr, timespec, timeval};
+use crate::linux::sys::calls::install;
+use crate::linux::sys::calls::signals::with_mask;
+use crate::linux::sys::calls::time::{after, after_millis, now};
+use crate::linux::sys::calls::waiting::{OnSignal, holding, until_ready};
 use crate::linux::wire::Errno;
 
-pub(super) fn poll(files: Ptr<libc::pollfd>, count: usize, millis: i32) -> Result<usize, Errno> {
+pub(crate) fn poll(files: Ptr<libc::pollfd>, count: usize, millis: i32) -> Result<usize, Errno> {
     poll_until(files, count, after_millis(millis))
 }
 
-pub(super) fn ppoll(
+pub(crate) fn ppoll(
     files: Ptr<libc::pollfd>,
     count: usize,
     timeout: Ptr<libc::timespec>,
@@ -27,7 +25,7 @@ pub(super) fn ppoll(
     with_mask(mask, || poll_until(files, count, deadline))
 }
 
-pub(super) fn select(
+pub(crate) fn select(
     count: i32,
     readable: Ptr<u64>,
     writable: Ptr<u64>,
@@ -41,7 +39,7 @@ pub(super) fn select(
 }
 
 /// `mask` leads to the address of a signal mask, and its size.
-pub(super) fn pselect6(
+pub(crate) fn pselect6(
     count: i32,
     readable: Ptr<u64>,
     writable: Ptr<u64>,
@@ -56,15 +54,15 @@ pub(super) fn pselect6(
     result
 }
 
-pub(super) fn epoll_create(size: i32) -> Result<i32, Errno> {
+pub(crate) fn epoll_create(size: i32) -> Result<i32, Errno> {
     if size > 0 { epoll_create1(Flags::default()) } else { Err(libc::EINVAL) }
 }
 
-pub(super) fn epoll_create1(flags: Flags) -> Result<i32, Errno> {
+pub(crate) fn epoll_create1(flags: Flags) -> Result<i32, Errno> {
     install(flags.only(libc::EPOLL_CLOEXEC)?, Files::open_epoll)
 }
 
-pub(super) fn epoll_ctl(
+pub(crate) fn epoll_ctl(
     epoll: Fd,
     operation: i32,
     fd: Fd,
@@ -78,12 +76,12 @@ pub(super) fn epoll_ctl(
     control_epoll(epoll, operation, fd, interest)
 }
 
-pub(super) fn control_epoll(epoll: Fd, operation: i32, fd: Fd, interest: (u32, u64)) -> Result<(), Errno> {
+pub(crate) fn control_epoll(epoll: Fd, operation: i32, fd: Fd, interest: (u32, u64)) -> Result<(), Errno> {
     let (epoll, file) = (epoll.file()?, fd.file()?);
     with_files(|files| files.control_epoll(epoll, operation, (file, fd.number()?), interest))
 }
 
-pub(super) fn epoll_wait(
+pub(crate) fn epoll_wait(
     epoll: Fd,
     events: Ptr<libc::epoll_event>,
     capacity: i32,
@@ -92,7 +90,7 @@ pub(super) fn epoll_wait(
     epoll_until(epoll, events, capacity, after_millis(millis))
 }
 
-pub(super) fn epoll_pwait2(
+pub(crate) fn epoll_pwait2(
     epoll: Fd,
     events: Ptr<libc::epoll_event>,
     capacity: i32,
@@ -123,7 +121,7 @@ fn epoll_until(
     if result == Err(libc::EAGAIN) { Ok(0) } else { result }
 }
 
-pub(super) fn epoll_pwait(
+pub(crate) fn epoll_pwait(
     epoll: Fd,
     events: Ptr<libc::epoll_event>,
     capacity: i32,
