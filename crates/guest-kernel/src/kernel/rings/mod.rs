@@ -3,8 +3,8 @@
 //! This state machine performs no system call and never waits. It returns a [`Call`], a thread of the submitter's
 //! process runs the ordinary handler of that system call, and [`Rings::handle_result`] takes the result.
 //!
-//! An operation passes through these modules: [`submit`] and [`prepare`], [`issue`], perhaps [`workers`] or [`timers`], and
-//! [`complete`]. Each step after a wait is *task work*, as Linux calls it: see [`task_work`].
+//! An operation passes through these modules: `submit` and `prepare`, `issue`, perhaps `workers` or `timers`, and
+//! `complete`. Each step after a wait is *task work*, as Linux calls it: see `task_work`.
 
 #![expect(clippy::cast_possible_truncation, reason = "Linux ignores the high bits of many fields")]
 
@@ -82,7 +82,7 @@ struct Ring {
     by_user_data: BTreeSet<(u64, OperationId)>,
     /// The task work of a ring with `DEFER_TASKRUN`.
     deferred: VecDeque<OperationId>,
-    /// The chains behind a drain, each with whether it waits for all earlier operations.
+    /// The chains that a drain holds back, each with whether it waits for all earlier operations.
     draining: VecDeque<(OperationId, bool)>,
     was_last_chain_drained: bool,
     /// Linux refuses a drain after the first use of `IOSQE_CQE_SKIP_SUCCESS`.

@@ -114,7 +114,7 @@ impl Rings<'_> {
         }
     }
 
-    /// Takes over the deferred work of a ring that nobody can enter any more.
+    /// Takes over the deferred work of a ring that no thread can enter any more.
     pub(super) fn reschedule_deferred(&mut self, ring: FileId) {
         let deferred = take(&mut self.ring(ring).deferred);
         self.state.task_work.orphans.extend(deferred);

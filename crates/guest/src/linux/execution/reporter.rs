@@ -148,7 +148,7 @@ impl Reporter {
                 Report::Refused { call, errno } => self.warn_of_refusal(&call, errno),
                 Report::RefusedRing => self.warn_of_refused_ring(),
                 Report::LateOperation(text) => {
-                    self.simulator.iter().for_each(|it| it.log_late_operation(text.clone()))
+                    self.simulator.iter().for_each(|it| it.log_late_operation(text.clone()));
                 }
                 Report::Unsupported { call, errno, stack } => self.handle_unsupported(call, errno, &stack)?,
                 Report::Crashed { process, is_first, signal, stack } => {
