@@ -75,7 +75,7 @@ fn abuse(mut ring: Ring, pick: &mut impl FnMut(&[i64]) -> i64) {
                     pick(&codes[..24]),
                     pick(&odd),
                     pick(&[0, 1, 2, 32])
-                )
+                );
             }
             4..8 => _ = near.write(b"xyz"),
             8..12 => thread::sleep(Duration::from_micros(600)),
