@@ -73,7 +73,7 @@ fn search_all(args: &FlakyArgs, output: PathBuf, empty: &Report) -> Result<Repor
     let longest = Duration::from_micros(sum.evidence.delay_micros.unwrap_or(0));
     let gaps = build.untried.into_iter().chain((longest < args.delay / 2).then_some(match sum.runs {
         RUNS_TO_FIRST_DELAY.. if longest.is_zero() => {
-            "delays, because the test has only one thread, and waits for no timer"
+            "delays, because no run could have one, as with a single thread that waits for no timer"
         }
         _ => "delays up to the limit of --delay, which need more runs",
     }));

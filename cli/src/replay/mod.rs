@@ -54,7 +54,7 @@ pub(crate) fn repeat(
     let similar_runs = args.runs.or(args.logs.then_some(0));
     let (run, recheck) =
         replay(line, &output(&project)?, args.logs.then(log_printer), similar_runs, &|test| {
-            project.define(test)
+            project.define(test);
         })?;
     run.changes.iter().for_each(|warning| note(&warning.to_string()));
     print(&format!("{}{}", run.text, files_text(run.directory.as_ref())));

@@ -91,6 +91,8 @@ pub struct Pace<'a> {
     pub jobs: usize,
 }
 
+type Begin<'a> = dyn Fn(Pace<'_>) -> Result<(), Box<dyn Error>> + 'a;
+
 /// The files that are written for a run.
 #[derive(Clone, Debug)]
 pub struct Output {
@@ -130,7 +132,7 @@ impl Search {
         self,
         output: &Output,
         listener: Listener,
-        begin: &dyn Fn(Pace<'_>) -> Result<(), Box<dyn Error>>,
+        begin: &Begin<'_>,
         save: &dyn Fn(Findings),
         define: &(dyn Fn(&mut Test) + Sync),
     ) -> Result<Findings, Box<dyn Error>> {

@@ -15,7 +15,6 @@ mod session;
 mod sites;
 mod start;
 mod symbols;
-mod unwind;
 mod users;
 
 use std::os::unix::process::ExitStatusExt;

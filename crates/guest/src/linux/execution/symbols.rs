@@ -2,10 +2,11 @@
 //!
 //! A function is part of the test binary, whose debug information the test's process reads only once.
 
+mod unwind;
+
 use std::path::Path;
 use std::{env, ptr};
 
-use super::unwind;
 use crate::linux::sys::address_of;
 use crate::linux::wire::Stack;
 

@@ -15,8 +15,8 @@ use addr2line::gimli::{
 use object::read::elf::ElfFile64;
 use object::{LittleEndian, Object, ObjectSection, ObjectSegment, ObjectSymbol};
 
-use super::inputs::{self, Inspected};
-use super::symbols::Frame;
+use super::Frame;
+use crate::linux::execution::inputs::{self, Inspected};
 use crate::linux::patch::go::GoTable;
 use crate::linux::patch::map_file;
 use crate::linux::wire::StackCopy;
