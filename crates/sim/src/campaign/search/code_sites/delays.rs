@@ -22,8 +22,8 @@ pub(in crate::campaign::search) struct DelayAim {
 
 /// The total of a search's run with delays, from 0. Small totals come first, so that a tight timeout hides no race.
 pub(in crate::campaign::search) fn total_of_turn(turn: usize, limit: u64) -> u64 {
-    let divisor = [256, 64, 16, 4].get(turn / 4).unwrap_or(&[1, 1, 1, 16, 1][turn % 5]);
-    (limit / divisor).max(limit.min(TOTAL_MIN))
+    let later = if turn % 5 == 3 { (limit / 16).max(FIRST_TOTALS[0]) } else { limit };
+    FIRST_TOTALS.get(turn / 4).map_or(later, |total| *total).min(limit)
 }
 
 impl SiteCorpus {
@@ -82,7 +82,8 @@ impl SiteCorpus {
 }
 
 const LENGTH_MIN: u64 = 100;
-const TOTAL_MIN: u64 = 4_000;
+/// Each is the total of four runs.
+const FIRST_TOTALS: [u64; 4] = [4_000, 15_625, 62_500, 250_000];
 const PARTS_MAX: u64 = 128;
 const NEAR_MAX: usize = 8;
 const NEW_THREADS: u32 = 3;
