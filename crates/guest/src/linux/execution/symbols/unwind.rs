@@ -68,7 +68,13 @@ fn walk(stack: &StackCopy) -> Vec<(Rc<Module>, u64)> {
     while let Some(registers) = next.filter(|_| calls.len() < FRAMES_MAX)
         && let Some((module, address)) = locate(registers.instruction)
     {
-        next = module.caller(address, registers, read).or_else(|| module.caller_in_go(registers, read));
+        // The unwind entry of glibc's `clone` ends before its instruction `syscall`, which has two bytes.
+        let before_call =
+            || module.caller(address.checked_sub(3).filter(|_| calls.is_empty())?, registers, read);
+        next = module
+            .caller(address, registers, read)
+            .or_else(before_call)
+            .or_else(|| module.caller_in_go(registers, read));
         calls.push((module, address));
     }
     calls
