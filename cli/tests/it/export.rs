@@ -190,7 +190,7 @@ fn assert_refuses(server: &mut Command, reason: &str) {
     assert!(output.status.code() == Some(1) && text.contains(reason), "{}: {text}", output.status);
 }
 
-fn installed(program: &str) -> Result<(), Missing> {
+pub(crate) fn installed(program: &str) -> Result<(), Missing> {
     let output = Command::new(program).arg("--version").output();
     output.map(drop).map_err(|error| Capability::Server.missing(format!("{program}: {error}")))
 }

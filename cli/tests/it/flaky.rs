@@ -2,7 +2,15 @@
 
 use samestep_test_support::{Missing, c, require};
 
+use crate::export::installed;
 use crate::project::Project;
+
+#[test]
+fn the_race_in_the_example_is_found() {
+    require!(installed("python3"));
+    let project = require!(Project::copy_of("../examples/flaky-mailer"));
+    project.expect("flaky --shrink 0 -- python3 -m unittest", 1, "FAILED test_flush");
+}
 
 #[test]
 fn a_sleep_needs_its_delay_and_a_longer_sleep_is_no_fix() {
