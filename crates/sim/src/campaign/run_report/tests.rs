@@ -111,6 +111,7 @@ fn expensive_runs_get_few_runs_on_ext4() {
     for (sleeps, has_executable, expected) in [(1, false, 48), (1, true, 6), (40_000, false, 2)] {
         let requests = requests(sleeps, has_executable, |scenario, run| {
             let shrunk = Shrunk {
+                delay_micros: None,
                 effects: None,
                 rank: Rank::Ordinary,
                 seed: run.seed,
