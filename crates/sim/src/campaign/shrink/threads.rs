@@ -18,6 +18,10 @@ impl Search<'_> {
         }
         self.drop_noise();
         self.concentrate_delays();
+        if self.stalls().len() > 2 {
+            self.drop_late_stalls();
+            self.merge_neighbours();
+        }
     }
 
     /// Lowers each delay by bisection. Returns whether no limit has ended that.
@@ -83,6 +87,25 @@ impl Search<'_> {
             if self.stalls().len() == 1 || self.try_tape(others.chain([(stall.key, total)]).collect()) {
                 return;
             }
+        }
+    }
+
+    /// Replaces ever shorter series of delays with their sum, at the last of them. The run after a series keeps its timing, so
+    /// this also works if a failure needs delays at several moments.
+    fn merge_neighbours(&mut self) {
+        let mut count = self.stalls().len();
+        while count > 1 {
+            let mut start = 0;
+            while start + 1 < self.stalls().len() && !self.is_over() {
+                let series = &self.stalls()[start..self.stalls().len().min(start + count)];
+                let mut tape = self.tape().clone();
+                let sum: u64 = series.iter().map(|stall| stall.outcome).sum();
+                tape.retain(|key, _| series.iter().all(|stall| stall.key != *key));
+                // A delay is rounded down.
+                tape.insert(series[series.len() - 1].key, sum + sum / 16);
+                start += if self.try_tape(tape) { 1 } else { count };
+            }
+            count = count.div_ceil(2).min(self.stalls().len());
         }
     }
 
