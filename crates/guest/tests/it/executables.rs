@@ -203,6 +203,31 @@ fn a_loop_without_calls_lets_others_run_at_an_exact_time() {
 }
 
 #[test]
+fn the_timer_of_the_machine_does_not_stall_a_loop_with_a_site() {
+    static FLAG: AtomicU32 = AtomicU32::new(0);
+    child::enter(|| {
+        let start = Instant::now();
+        thread::spawn(|| {
+            thread::sleep(Duration::from_millis(500));
+            FLAG.store(1, SeqCst);
+        });
+        // A thread that has computed alone traps seldom.
+        let count = AtomicU64::new(0);
+        while count.fetch_add(1, SeqCst) < 300_000 {}
+        while FLAG.load(SeqCst) == 0 {
+            // Subnormal numbers are slow, so the timer expires between two traps.
+            for _ in 0..8 {
+                std::hint::black_box(std::hint::black_box(f64::MIN_POSITIVE) / 3.0);
+            }
+        }
+        println!("{:?}", start.elapsed());
+    });
+    require!(support());
+    let first = output(1, itself());
+    assert!((0..2).all(|_| output(1, itself()) == first), "{first:?}");
+}
+
+#[test]
 fn a_loop_that_counts_is_stuck_at_its_line() {
     child::enter(|| {
         let count = AtomicU64::new(0);
