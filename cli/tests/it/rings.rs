@@ -34,6 +34,11 @@ fn an_fsync_overtakes_a_write_unless_they_are_linked() {
 }
 
 #[test]
+fn an_fsync_with_an_offset_leaves_other_pages_dirty() {
+    require!(store("offset", UNCONFINED)).expect("test --runs 32 --fail-fast --shrink 0", 1, LOST);
+}
+
+#[test]
 fn a_write_ends_during_an_fsync_of_its_descriptor() {
     require!(store("group", "")).expect("test --runs 128 --fail-fast --shrink 0", 1, LOST);
 }

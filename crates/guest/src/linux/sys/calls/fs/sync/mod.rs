@@ -19,7 +19,7 @@ pub(crate) fn fdatasync(fd: Fd) -> Result<(), Errno> {
     contents::sync(fd.file()?, true)
 }
 
-/// An `FSYNC` of io_uring that has a range. Linux includes the byte at its end.
+/// An `FSYNC` of io_uring that has a range. Linux includes the byte at its end, also if the length is 0.
 pub(crate) fn sync_part(fd: Fd, offset: u64, length: u64) -> Result<(), Errno> {
     match offset.checked_add(length).filter(|end| end.cast_signed() > 0) {
         Some(last) => contents::sync_range(fd.file()?, offset, last + 1),
