@@ -1,11 +1,26 @@
 //! Finds operations in flight, to cancel or to change them.
 
+use std::collections::BTreeSet;
+
 use super::abi::{Entry, cancel, poll, sqe};
 use super::{Ending, Opcode, Operation, OperationId, Rings, Stage, with_key};
 use crate::kernel::FileId;
 use crate::wire::Errno;
 
 impl Rings<'_> {
+    pub(super) fn add_to_index(&mut self, id: OperationId) {
+        let &mut Operation { ring, entry, .. } = self.operation(id);
+        self.ring(ring).by_user_data.insert((entry.user_data, id));
+    }
+
+    pub(super) fn remove_from_index(&mut self, id: OperationId) {
+        let &mut Operation { ring, entry, file, .. } = self.operation(id);
+        self.ring(ring).by_user_data.remove(&(entry.user_data, id));
+        if let Some(file) = file {
+            self.state.by_file.remove(&(file, id));
+        }
+    }
+
     /// `ASYNC_CANCEL`. `own` is that operation itself.
     pub(super) fn cancel_matching(
         &mut self,
@@ -16,7 +31,7 @@ impl Rings<'_> {
         let has = |options| entry.options & options != 0;
         let state = &*self.state;
         let candidates: Box<dyn Iterator<Item = OperationId>> = if has(cancel::ANY) {
-            Box::new(state.rings[&ring].in_flight.iter().copied())
+            Box::new(state.rings[&ring].by_user_data.iter().map(|(_, id)| *id))
         } else if has(cancel::FD) {
             let file = self.file_of(ring, entry.fd, has(cancel::FD_FIXED) || entry.has(sqe::FIXED_FILE))?;
             Box::new(with_key(&state.by_file, file))
@@ -24,10 +39,16 @@ impl Rings<'_> {
             Box::new(with_key(&state.rings[&ring].by_user_data, entry.address))
         };
         let is_meant = |id: &OperationId| {
-            Some(*id) != own && state.operations[id].ring == ring && state.operations[id].can_be_found()
+            let operation = &state.operations[id];
+            debug_assert!(
+                operation.can_be_found() || operation.opcode == Opcode::LinkTimeout,
+                "the index must omit an operation that no cancellation finds"
+            );
+            Some(*id) != own && operation.ring == ring && operation.can_be_found()
         };
         let takes_all = has(cancel::ALL | cancel::ANY);
-        let found: Vec<_> =
+        // User data is often an address, so it must not decide the order.
+        let found: BTreeSet<_> =
             candidates.filter(is_meant).take(if takes_all { usize::MAX } else { 1 }).collect();
         let results: Vec<_> = found.into_iter().map(|id| self.cancel(id)).collect();
         if !takes_all {
@@ -82,7 +103,7 @@ impl Rings<'_> {
         let is_meant = |id: &OperationId| {
             let operation = &self.state.operations[id];
             operation.opcode == opcode
-                && matches!(operation.stage, Stage::Armed(_) | Stage::Woken | Stage::Timing { .. })
+                && matches!(operation.stage, Stage::Armed { .. } | Stage::Woken | Stage::Timing { .. })
         };
         with_key(&self.state.rings[&ring].by_user_data, user_data).find(is_meant).ok_or(libc::ENOENT)
     }
@@ -93,7 +114,7 @@ impl Operation {
     fn can_be_found(&self) -> bool {
         match self.stage {
             Stage::Queued | Stage::Running => !self.is_on_device,
-            Stage::Armed(_) | Stage::Woken => true,
+            Stage::Armed { .. } | Stage::Woken => true,
             Stage::Timing { .. } => self.opcode == Opcode::Timeout,
             Stage::Held
             | Stage::Unseen

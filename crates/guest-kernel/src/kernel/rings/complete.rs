@@ -53,6 +53,7 @@ impl Rings<'_> {
     /// Removes one operation with its last completion. Returns the next one of its chain.
     fn retire(&mut self, id: OperationId, result: i32, is_silent: bool) -> Option<OperationId> {
         self.stop_timer(id);
+        self.remove_from_index(id);
         let &mut Operation { ring, opcode, entry, file, next, stage, moved, .. } = self.operation(id);
         let result = match stage {
             Stage::Invalid(errno) => -errno,
@@ -69,9 +70,7 @@ impl Rings<'_> {
         }
         self.state.operations.remove(&id);
         self.ring(ring).in_flight.remove(&id);
-        self.ring(ring).by_user_data.remove(&(entry.user_data, id));
         if let Some(file) = file {
-            self.state.by_file.remove(&(file, id));
             self.files.release(file);
         }
         next

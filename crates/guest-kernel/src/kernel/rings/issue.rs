@@ -1,10 +1,10 @@
 //! Starts an operation, and decides on its next step after each attempt.
 
-use super::abi::{Entry, UserMemory, cqe, net, require, setup, sqe};
+use super::abi::{Entry, UserMemory, cqe, net, poll, require, setup, sqe};
 use super::opcode::{self, Opcode, Way};
 use super::{Copies, Ending, Operation, OperationId, Rings, Stage};
 use crate::kernel::files::Completion;
-use crate::kernel::{Family, FileId, ready};
+use crate::kernel::{Caller, Contents, Family, FileId, ready};
 use crate::wire::Errno;
 
 /// A system call to make for an operation. It must not wait for the readiness of its file.
@@ -17,10 +17,16 @@ pub struct Call {
     /// The file that the operation holds.
     pub file: Option<FileId>,
     pub is_retry: bool,
+    pub caller: Caller,
     has_worker: bool,
 }
 
 impl Call {
+    /// Whether Linux tries this `OPENAT` with `O_NONBLOCK`, so that it does not wait for the other end of a FIFO.
+    pub fn opens_without_waiting(&self) -> bool {
+        !self.entry.has(sqe::ASYNC) && !self.entry.has_option(libc::O_CREAT | libc::O_TRUNC)
+    }
+
     /// Whether other threads may run before [`Rings::handle_result`] gets this result. They must not if the operation is
     /// about to wait for its file, to return a buffer, or to move a descriptor into a slot.
     pub fn may_complete_late(&self, result: Result<i32, Errno>) -> bool {
@@ -30,7 +36,9 @@ impl Call {
 
 impl Rings<'_> {
     pub(super) fn start(&mut self, id: OperationId, memory: &dyn UserMemory) -> Option<Call> {
+        self.add_to_index(id);
         if let Some(timeout) = self.linked_timeout(id) {
+            self.add_to_index(timeout);
             self.start_timer(timeout);
         }
         if let Err(errno) = self.acquire(id) {
@@ -55,26 +63,49 @@ impl Rings<'_> {
         {
             self.ring(ring).buffers.check_registered(&entry)?;
         }
+        match opcode.way() {
+            Way::Transfer(direction) => self.check_transfer(id, file, direction == ready::OUT),
+            _ if opcode.has(opcode::ZERO_COPY) && self.files.socket_kind(file)?.0 == Family::Unix => {
+                Err(libc::EOPNOTSUPP)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The checks in which a ring differs from preadv2(2) and pwritev2(2), in the order of Linux.
+    fn check_transfer(&mut self, id: OperationId, file: FileId, is_write: bool) -> Result<(), Errno> {
+        let &mut Operation { ring, entry, .. } = self.operation(id);
+        let status = self.files.status_flags(file);
+        let is_buffered = status & libc::O_DIRECT == 0;
+        let is_polled = self.ring(ring).has(setup::IOPOLL);
+        if status & libc::O_ACCMODE == if is_write { libc::O_RDONLY } else { libc::O_WRONLY } {
+            return Err(libc::EBADF);
+        }
+        if is_polled && is_buffered {
+            return Err(libc::EOPNOTSUPP);
+        }
+        require(is_polled || !entry.has_option(libc::RWF_HIPRI))?;
         // ext4 has no buffered write that never waits.
-        if opcode.way() == Way::Transfer(ready::OUT)
-            && entry.has_option(libc::RWF_NOWAIT)
-            && self.files.named(file).is_ok_and(|file| file.flags & libc::O_DIRECT == 0)
-        {
+        if is_write && is_buffered && entry.has_option(libc::RWF_NOWAIT) && self.files.named(file).is_ok() {
             return Err(libc::EAGAIN);
         }
-        let is_unsupported = match opcode.way() {
-            Way::Transfer(_) => {
-                self.ring(ring).has(setup::IOPOLL) && self.files.status_flags(file) & libc::O_DIRECT == 0
-            }
-            _ => opcode.has(opcode::ZERO_COPY) && self.files.socket_kind(file)?.0 == Family::Unix,
-        };
-        if is_unsupported { Err(libc::EOPNOTSUPP) } else { Ok(()) }
+        if matches!(entry.offset, 0 | u64::MAX) {
+            return Ok(());
+        }
+        require(i64::try_from(entry.offset.saturating_add(self.operation(id).copies.length())).is_ok())?;
+        if self.files.socket_kind(file).is_ok() { Err(libc::ESPIPE) } else { Ok(()) }
     }
 
     /// Performs an operation of the ring itself, or returns the system call of another one.
     pub(super) fn attempt(&mut self, id: OperationId, memory: &dyn UserMemory) -> Option<Call> {
         self.operation(id).stage = Stage::Running;
-        let &mut Operation { ring, opcode, entry, file, is_retry, has_worker, .. } = self.operation(id);
+        let &mut Operation { ring, thread, opcode, entry, file, is_retry, has_worker, .. } =
+            self.operation(id);
+        let caller = if has_worker || self.ring(ring).has(setup::SQPOLL) {
+            Caller::Worker
+        } else {
+            Caller::Submitter(thread)
+        };
         let result = match (opcode, file) {
             (Opcode::Nop, _) => Ok(0),
             (Opcode::Timeout, _) => {
@@ -83,10 +114,7 @@ impl Rings<'_> {
                 return None;
             }
             (Opcode::TimeoutRemove, _) => self.change_timeout(id),
-            (Opcode::PollAdd, Some(file)) => match self.conditions(file) & self.operation(id).awaited() {
-                0 => Err(libc::EAGAIN),
-                found => Ok(found.cast_signed()),
-            },
+            (Opcode::PollAdd, Some(file)) => self.poll_file(id, file),
             (Opcode::PollRemove, _) => self.change_poll(ring, &entry),
             (Opcode::AsyncCancel, _) => self.cancel_matching(ring, &entry, Some(id)),
             (Opcode::ProvideBuffers, _) => self.ring(ring).buffers.provide(&entry),
@@ -98,7 +126,9 @@ impl Rings<'_> {
             (Opcode::Close, _) if entry.slot != 0 => self.close_slot(ring, entry.slot - 1),
             (Opcode::Close, _) if self.find(entry.fd).is_ok() => Err(libc::EBADF),
             _ => match self.select_buffer(id, memory) {
-                Ok(copies) => return Some(Call { id, opcode, entry, copies, file, is_retry, has_worker }),
+                Ok(copies) => {
+                    return Some(Call { id, opcode, entry, copies, file, is_retry, caller, has_worker });
+                }
                 Err(errno) => Err(errno),
             },
         };
@@ -150,11 +180,29 @@ impl Rings<'_> {
         None
     }
 
+    /// `POLL_ADD`. The conditions of a regular file never change, so its poll neither waits nor repeats.
+    fn poll_file(&mut self, id: OperationId, file: FileId) -> Result<i32, Errno> {
+        let is_regular =
+            self.files.named(file).is_ok_and(|file| !matches!(file.contents, Contents::Synthetic(_)));
+        if is_regular {
+            self.operation(id).entry.length &= !poll::MULTISHOT;
+        }
+        match self.conditions(file) & self.operation(id).awaited() {
+            0 if is_regular => Err(libc::EINVAL),
+            0 => Err(libc::EAGAIN),
+            found => Ok(found.cast_signed()),
+        }
+    }
+
     fn arm(&mut self, id: OperationId) {
+        self.state.waits += 1;
+        let wait = self.state.waits;
         let operation = self.operation(id);
+        // An accept joins the back of the file's wait queue, and other operations join its front.
+        let position = if operation.opcode == Opcode::Accept { wait } else { -wait };
         operation.has_worker = false;
         operation.is_retry = true;
-        operation.stage = Stage::Armed(operation.awaited());
+        operation.stage = Stage::Armed { awaited: operation.awaited(), position };
         match operation.file {
             Some(file) if !operation.is_cancelled => self.files.poll_for_ring(file),
             _ => self.schedule(id, Stage::Ended(Ending::CANCELLED)),
@@ -230,8 +278,10 @@ impl Operation {
 
     /// Whether it must move all its bytes, and has not with `count` more.
     fn is_short(&self, count: i32) -> bool {
+        // A second attempt would overwrite the control messages of the first.
+        let receives_control = self.opcode == Opcode::Recvmsg && self.copies.control.length > 0;
         let needs_all = matches!(self.opcode.way(), Way::Transfer(_))
-            || self.opcode.is_message() && self.entry.has_option(libc::MSG_WAITALL);
+            || self.opcode.is_message() && self.entry.has_option(libc::MSG_WAITALL) && !receives_control;
         let total = self.moved.checked_add(count);
         needs_all && total.is_some_and(|total| u64::from(total.cast_unsigned()) < self.capacity())
     }

@@ -59,7 +59,9 @@ pub(super) struct State {
     rings: BTreeMap<FileId, Ring>,
     operations: BTreeMap<OperationId, Box<Operation>>,
     submitted: u64,
-    /// The operations by the file that they hold.
+    /// The number of times that an operation has begun to wait for its file.
+    waits: i64,
+    /// The operations of [`Ring::by_user_data`], by the file that they hold.
     by_file: BTreeSet<(FileId, OperationId)>,
     deadlines: BTreeSet<(Duration, OperationId)>,
     /// The living threads that have used a ring, each with the rings that it has registered.
@@ -79,6 +81,7 @@ struct Ring {
     issuer: Option<ThreadId>,
     is_closed: bool,
     in_flight: BTreeSet<OperationId>,
+    /// The operations that have started, have no result yet, and are not on a device. Cancellations search only these.
     by_user_data: BTreeSet<(u64, OperationId)>,
     /// The task work of a ring with `DEFER_TASKRUN`.
     deferred: VecDeque<OperationId>,
@@ -147,8 +150,11 @@ enum Stage {
     /// It waits for a worker to begin its system call.
     Queued,
     Running,
-    /// It waits for one of these conditions of its file.
-    Armed(u32),
+    /// It waits for one of these conditions of its file. The operation with the lowest position is tried first.
+    Armed {
+        awaited: u32,
+        position: i64,
+    },
     /// Task work tries it again.
     Woken,
     /// A timeout, perhaps with its entry in [`Ring::counting`].

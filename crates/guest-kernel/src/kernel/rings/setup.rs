@@ -54,6 +54,7 @@ impl Rings<'_> {
     }
 
     /// Handles the loss of a ring's last reference. As on Linux, workers go on, and still use their buffers.
+    /// The operations that wait for their turn are cancelled.
     pub(super) fn close(&mut self, id: FileId) {
         let ring = self.ring(id);
         let (slots, eventfd, in_flight) =
@@ -63,7 +64,7 @@ impl Rings<'_> {
         }
         self.reschedule_deferred(id);
         for operation in in_flight {
-            if self.stage(operation) != Some(Stage::Queued) {
+            if self.stage(operation) != Some(Stage::Queued) || self.is_behind_another(operation) {
                 let _unless_running = self.cancel(operation);
             }
         }

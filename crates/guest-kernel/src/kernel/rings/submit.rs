@@ -159,7 +159,6 @@ impl Rings<'_> {
         let id = OperationId(self.state.submitted);
         self.state.operations.insert(id, Box::new(operation));
         self.ring(ring).in_flight.insert(id);
-        self.ring(ring).by_user_data.insert((entry.user_data, id));
         self.trace(id, None);
         id
     }

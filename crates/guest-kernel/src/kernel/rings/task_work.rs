@@ -94,6 +94,9 @@ impl Rings<'_> {
     /// Gives an operation a stage that task work handles.
     pub(super) fn schedule(&mut self, id: OperationId, stage: Stage) {
         self.stop_timer(id);
+        if stage != Stage::Woken {
+            self.remove_from_index(id);
+        }
         self.operation(id).stage = stage;
         let &mut Operation { ring, process, .. } = self.operation(id);
         if self.is_orphan(id) {
@@ -123,9 +126,11 @@ impl Rings<'_> {
 
     fn wake_armed(&mut self, file: FileId) {
         let found = self.conditions(file);
-        let is_ready =
-            |id: &OperationId| matches!(self.stage(*id), Some(Stage::Armed(awaited)) if awaited & found != 0);
-        for id in with_key(&self.state.by_file, file).filter(is_ready).collect::<Vec<_>>() {
+        let if_ready = |id| match self.stage(id)? {
+            Stage::Armed { awaited, position } if awaited & found != 0 => Some((position, id)),
+            _ => None,
+        };
+        for (_, id) in with_key(&self.state.by_file, file).filter_map(if_ready).collect::<BTreeSet<_>>() {
             self.schedule(id, Stage::Woken);
         }
     }

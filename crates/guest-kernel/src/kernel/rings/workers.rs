@@ -132,6 +132,9 @@ impl Rings<'_> {
         operation.stage = Stage::Queued;
         operation.has_worker = true;
         operation.is_on_device = is_on_device;
+        if is_on_device {
+            self.remove_from_index(id);
+        }
         self.enqueue(id, key);
         true
     }
@@ -158,6 +161,13 @@ impl Rings<'_> {
         }
         self.pool().queue.push_back(id);
         self.wake_worker(self.process.id);
+    }
+
+    /// Whether an operation waits for an earlier one in [`Pool::serial`].
+    pub(super) fn is_behind_another(&self, id: OperationId) -> bool {
+        let Operation { process, serial_key, .. } = &*self.state.operations[&id];
+        let first = serial_key.and_then(|key| self.state.pools.get(process)?.serial.get(&key)?.front());
+        first.is_some_and(|first| *first != id)
     }
 
     /// Lets the operation begin that waits for this one in [`Pool::serial`].

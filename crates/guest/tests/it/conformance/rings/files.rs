@@ -1,16 +1,18 @@
 //! Operations on files and directories.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::pipe;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 use libc::AT_FDCWD;
 
 use super::ring::{
-    FIXED, HARDLINK, LINK, PAGE_BYTES, REGISTER_BUFFERS, REGISTER_FILES, Ring, UNREGISTER_FILES, entry, load,
-    new_page, text,
+    ASYNC, Entry, FIXED, HARDLINK, LINK, PAGE_BYTES, REGISTER_BUFFERS, REGISTER_FILES, Ring,
+    UNREGISTER_FILES, entry, load, new_page, text,
 };
 use crate::conformance::Report;
-use crate::raw::{fd, file_with, input};
+use crate::raw::{call, fd, file_with, input, owned};
 
 pub(super) fn transfers(report: &mut Report, _: &Path) {
     let (mut ring, page, table) = (Ring::new(0), new_page(), file_with("table", b""));
@@ -35,6 +37,54 @@ pub(super) fn transfers(report: &mut Report, _: &Path) {
     report.fact("at the end", ring.run(&[entry!(READ, fd = file, addr = page, len = 8, off = 10)]));
     let discard = entry!(MADVISE, addr = page, len = PAGE_BYTES, options = libc::MADV_DONTNEED);
     report.fact("advice", (ring.run(&[discard]), text(page, 2)));
+}
+
+pub(super) fn refused_transfers(report: &mut Report, _: &Path) {
+    let (mut ring, page, table) = (Ring::new(0), new_page(), file_with("table", b"abc"));
+    let ((_reader, writer), (near, _far)) = (pipe().unwrap(), UnixStream::pair().unwrap());
+    let read_only = File::open("table").unwrap();
+    let read = |file: i32| entry!(READ, fd = file, addr = page, len = 2);
+    let write = |file: i32| entry!(WRITE, fd = file, addr = page, len = 2);
+    let options = libc::RWF_NOWAIT.into();
+    for (name, entry) in [
+        ("an offset in a pipe", Entry { off: 5, ..write(fd(&writer)) }),
+        ("an offset in a socket", Entry { off: 5, ..write(fd(&near)) }),
+        ("a negative offset", Entry { off: -5, ..write(fd(&writer)) }),
+        ("an end that overflows", Entry { off: i64::MAX, ..read(fd(&table)) }),
+        ("polling without IOPOLL", Entry { options: libc::RWF_HIPRI.into(), ..read(fd(&table)) }),
+        ("no wait for an empty socket", Entry { options, ..read(fd(&near)) }),
+        ("no wait for a socket with space", Entry { options, ..write(fd(&near)) }),
+        ("no wait for a read-only file", Entry { options, ..write(fd(&read_only)) }),
+    ] {
+        report.fact(name, ring.run(&[entry]));
+    }
+}
+
+pub(super) fn polled_files(report: &mut Report, _: &Path) {
+    let (mut ring, table) = (Ring::new(0), file_with("table", b""));
+    for condition in [libc::POLLIN, libc::POLLPRI] {
+        ring.submit(&[entry!(POLL_ADD, fd = fd(&table), len = 1, options = i32::from(condition))]);
+        report.fact("a multishot poll ends at once", ring.completions(1));
+    }
+}
+
+pub(super) fn fifos(report: &mut Report, _: &Path) {
+    let (mut ring, _table) = (Ring::new(0), file_with("table", b""));
+    call!(SYS_mknodat, AT_FDCWD, c"fifo", libc::S_IFIFO | 0o600).unwrap();
+    // The other end is open, because Linux waits for it if a concurrent mount disturbs the lookup of the path.
+    ring.submit(&[entry!(OPENAT, flags = ASYNC, fd = AT_FDCWD, addr = c"fifo", options = libc::O_WRONLY)]);
+    let _reader = File::open("fifo").unwrap();
+    let _writer: File = owned(Ok(ring.results(1)[0].into()));
+    for path in [c"fifo", c"table"] {
+        for options in [0, libc::O_NONBLOCK] {
+            let open = entry!(OPENAT, fd = AT_FDCWD, addr = path, options = options);
+            let file: File = owned(Ok(ring.run(&[open])[0].into()));
+            report.add(
+                "flags",
+                call!(SYS_fcntl, fd(&file), libc::F_GETFL).map(|flags| flags & i64::from(libc::O_NONBLOCK)),
+            );
+        }
+    }
 }
 
 pub(super) fn paths(report: &mut Report, _: &Path) {

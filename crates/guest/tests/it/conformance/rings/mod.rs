@@ -1,6 +1,7 @@
 //! io_uring. The results are sorted by submission, because the order of completions is free.
 
 mod chains;
+mod choices;
 mod files;
 mod hostile;
 mod lifetimes;
@@ -33,6 +34,9 @@ on_rings!(
     chains::full_queues,
     chains::invalid_entries,
     files::transfers,
+    files::refused_transfers,
+    files::polled_files,
+    files::fifos,
     files::paths,
     files::registered_files,
     lifetimes::references,
@@ -40,6 +44,8 @@ on_rings!(
     lifetimes::deferred_work,
     sockets::connections,
     sockets::messages,
+    sockets::passed_descriptors,
+    sockets::broken_pipes,
     sockets::provided_buffers,
 );
 

@@ -5,9 +5,12 @@ use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
-use super::ring::{LINK, REGISTER_PBUF_RING, Ring, SELECT, entry, load, new_page, store, text};
+use super::ring::{
+    ASYNC, HARDLINK, LINK, MILLISECOND, REGISTER_PBUF_RING, Ring, SELECT, entry, load, new_page, store, text,
+};
 use crate::conformance::Report;
-use crate::raw::{Register, fd, input, owned};
+use crate::conformance::signals::bit;
+use crate::raw::{Register, call, fd, input, owned};
 
 pub(super) fn connections(report: &mut Report, _: &Path) {
     let (mut ring, listener) = (Ring::new(0), TcpListener::bind("127.0.0.1:0").unwrap());
@@ -68,6 +71,43 @@ pub(super) fn messages(report: &mut Report, _: &Path) {
     }
     drop(near);
     report.fact("all bytes, or the end", (ring.results(3), text(page, 8)));
+}
+
+pub(super) fn passed_descriptors(report: &mut Report, _: &Path) {
+    let (mut ring, page, (mut near, far)) = (Ring::new(0), new_page(), UnixStream::pair().unwrap());
+    let rights = [20, 0, libc::SOL_SOCKET, libc::SCM_RIGHTS, 1, 0];
+    let vectors = [[input(b"ab")], [[page, 4]]];
+    let [mut sent, mut received] = vectors.each_ref().map(|vector| header([0; 2], vector));
+    sent[4..6].copy_from_slice(&[(&rights).value(), 24]);
+    received[4..6].copy_from_slice(&[page + 64, 64]);
+    call!(SYS_sendmsg, fd(&near), &sent).unwrap();
+    ring.submit(&[
+        entry!(RECVMSG, flags = LINK, fd = fd(&far), addr = &mut received, options = libc::MSG_WAITALL),
+        entry!(NOP),
+    ]);
+    near.write_all(b"cd").unwrap();
+    report.fact("a control message ends the wait for all bytes", (ring.results(2), received[5]));
+    report.add("its descriptor", call!(SYS_close, load(page + 80)));
+}
+
+pub(super) fn broken_pipes(report: &mut Report, _: &Path) {
+    let (mut ring, (broken, _)) = (Ring::new(0), UnixStream::pair().unwrap());
+    let (mut near, far) = UnixStream::pair().unwrap();
+    let set = [bit(libc::SIGPIPE)];
+    let take_signal = || call!(SYS_rt_sigtimedwait, &set, 0, &[0_i64; 2], 8).ok();
+    call!(SYS_rt_sigprocmask, libc::SIG_BLOCK, &set, 0, 8).unwrap();
+    for flags in [0, ASYNC] {
+        let write = entry!(WRITE, flags = flags, fd = fd(&broken), addr = b"x", len = 1);
+        report.fact("only a worker keeps its signal", (ring.run(&[write]), take_signal()));
+    }
+    ring.submit(&[
+        entry!(TIMEOUT, flags = HARDLINK, addr = MILLISECOND, len = 1),
+        entry!(WRITE, flags = HARDLINK, fd = fd(&broken), addr = b"x", len = 1),
+        entry!(SEND, fd = fd(&far), addr = b"x", len = 1),
+    ]);
+    near.read_exact(&mut [0]).unwrap();
+    report.fact("while the submitter waits for another file", (ring.results(3), take_signal()));
+    call!(SYS_rt_sigprocmask, libc::SIG_UNBLOCK, &set, 0, 8).unwrap();
 }
 
 pub(super) fn provided_buffers(report: &mut Report, _: &Path) {
