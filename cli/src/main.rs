@@ -15,6 +15,7 @@ mod replay;
 mod report;
 mod search;
 mod signals;
+mod subject;
 mod terminal;
 mod up;
 mod variables;

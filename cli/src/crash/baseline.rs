@@ -12,12 +12,12 @@ use samestep_guest::service::{REFUSED_CALL, RING_ORDER, Tracer};
 use samestep_sim::crash::{Action, FileState, Reach, Scope, Step, Walk};
 
 use super::calls;
-use super::machine::Machine;
 use super::node::{
     Aftermath, INPUT, LINES_MAX, NoVerdict, Node, PATIENCE, Run, STREAM_MIB_MAX, Space, TIME_MAX, too_large,
 };
-use super::subject::Subject;
 use crate::Result;
+use crate::subject::Subject;
+use crate::subject::machine::Machine;
 use crate::terminal::note;
 
 /// Entries of the directory, by their paths on the disk. Those that a run has never touched are left out.

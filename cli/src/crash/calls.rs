@@ -5,7 +5,7 @@ use std::path::Path;
 
 use samestep_sim::crash::{Action, Step};
 
-use super::subject::Subject;
+use crate::subject::Subject;
 use crate::terminal::counted;
 
 /// A number for the kind of call. Saved failures have a hash of these numbers.

@@ -8,7 +8,7 @@ use std::{fs, io};
 use samestep_sim::command::{ImageEntry, ImageKind, prepare_export, write_entries};
 
 use super::finding::Finding;
-use super::subject::Subject;
+use crate::subject::Subject;
 use crate::terminal::{note, print, printable};
 
 pub(super) fn write(

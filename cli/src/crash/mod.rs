@@ -3,18 +3,13 @@
 //! The command runs once, and sim records its disk calls. The states of all kills and power cuts follow from that
 //! recording. A full disk changes the course of the command, so each needs a run.
 
-#![expect(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "the command gets the variables and the date of its user, and real time only ends a search"
-)]
+#![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "real time only ends a search")]
 
 mod baseline;
 mod calls;
 mod export;
 mod finding;
 mod judge;
-pub(crate) mod machine;
 mod mistake;
 mod node;
 mod patterns;
@@ -23,7 +18,6 @@ mod replay;
 mod saved;
 mod scene;
 mod search;
-pub(crate) mod subject;
 mod sweep;
 
 use crate::Result;

@@ -18,10 +18,10 @@ use samestep_sim::SimContext;
 use samestep_sim::command::Date;
 use samestep_sim::crash::{Fill, Recording, Snapshot, run_once};
 
-use super::machine::Machine;
-use super::subject::Subject;
 use super::sweep::Sweep;
 use crate::signals;
+use crate::subject::Subject;
+use crate::subject::machine::Machine;
 
 #[derive(Clone)]
 pub(super) struct Node {

@@ -12,12 +12,12 @@ use super::baseline::Baseline;
 use super::finding::Finding;
 use super::node::{Node, Space, TIME_MAX};
 use super::points::Crash;
-use super::subject::Subject;
 use super::{export, saved};
 use crate::Result;
 use crate::args::ReplayArgs;
-use crate::files::{hide_from_failure, read_json};
+use crate::files::{RECORD, hide_from_failure, read_json};
 use crate::report::INCONCLUSIVE;
+use crate::subject::{FORMAT, Subject};
 use crate::terminal::{note, print, print_log_line};
 
 pub(crate) fn is_failure(directory: &Path) -> bool {
@@ -35,7 +35,7 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
     let failure = Path::new(&args.failure);
     let record = read_json(&failure.join(RECORD))?;
     let saved = &record["crash"];
-    if saved["format"].as_u64().is_some_and(|format| format > saved::FORMAT) {
+    if saved["format"].as_u64().is_some_and(|format| format > FORMAT) {
         return Err(
             format!("a later release of Samestep saved {}: upgrade to replay it", failure.display()).into()
         );
@@ -121,7 +121,6 @@ fn trace(baseline: &Baseline, finding: &Finding<'_>, is_check: bool, start: Dura
     Ok(())
 }
 
-pub(super) const RECORD: &str = "project.json";
 /// A call returns within this time after its change of the disk. The next change takes longer.
 const RETURN_TIME: Duration = Duration::from_micros(20);
 const LINES_MAX: usize = 40;

@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::baseline::Baseline;
 use super::calls;
 use super::points::{BLOCK_BYTES, Crash};
+use crate::subject::FORMAT;
 
 /// Returns the crash, and the reason why it may differ from the saved one. `saved` is the key `crash` of the record.
 pub(super) fn locate(baseline: &Baseline, saved: &Value, crash: Crash) -> (Crash, Option<&'static str>) {
@@ -99,8 +100,6 @@ fn fill_of_format_1(steps: &[Step], fill: Fill) -> (Fill, bool) {
     (Fill { blocks: used, ..fill }, false)
 }
 
-/// A record without the key `format` has format 1.
-pub(super) const FORMAT: u64 = 2;
 const OTHER_CALLS: &str = "the command makes other calls than in the search";
 const OTHER_MODEL: &str =
     "an earlier release saved this failure, in which a write into a hole succeeded on a full disk";

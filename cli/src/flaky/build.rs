@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use crate::Result;
-use crate::crash::subject::Subject;
+use crate::subject::Subject;
 use crate::terminal::note;
 
 /// The programs that a command runs.

@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 
 use super::build::Program;
 use crate::args::FlakyArgs;
-use crate::crash::machine::Machine;
-use crate::crash::subject::Subject;
 use crate::files::{RECORD, create_for_failures, read_json};
+use crate::subject::Subject;
+use crate::subject::machine::Machine;
 use crate::terminal::{note, word};
 use crate::variables::Variables;
 use crate::{Result, variables};

@@ -7,7 +7,7 @@ use samestep_sim::crash::{Action, Step};
 
 use crate::crash::baseline::Baseline;
 use crate::crash::calls;
-use crate::crash::machine::{Inode, shared_inode};
+use crate::subject::machine::{Inode, shared_inode};
 
 /// The changed paths in the directory whose files have further names.
 pub(super) fn changed(baseline: &Baseline) -> BTreeSet<&Path> {

@@ -4,6 +4,7 @@ mod blame;
 mod causes;
 mod full_disk;
 mod hard_links;
+mod hidden;
 mod report;
 mod results;
 
@@ -20,10 +21,10 @@ use super::judge::Verdict;
 use super::node::{Moment, NoVerdict, Node, is_past};
 use super::points::{self, Crash, Point};
 use super::scene::Scene;
-use super::subject::Subject;
 use crate::args::{CrashArgs, Fault};
 use crate::ending::Ending;
 use crate::report::{Report, Tally};
+use crate::subject::Subject;
 use crate::terminal::note;
 use crate::{Result, signals};
 use full_disk::Trials;
@@ -52,7 +53,9 @@ struct Search<'a, 'b> {
 pub(super) fn run(args: &CrashArgs, ending: &Ending<'_>) -> Result<Report> {
     let faults = args.faults()?;
     let failures = samestep_sim::crash::Failures::new(&args.output);
-    let baseline = Baseline::run(Subject::new(args)?)?;
+    let hidden = args.report.iter().cloned().chain(hidden::results_in(&args.output));
+    let subject = Subject::of_command(&args.command, &args.share, hidden)?;
+    let baseline = Baseline::run(Subject { check: args.check.clone(), ..subject })?;
     let mut reporter = Reporter::new(&baseline, failures, &args.output)?;
     signals::defer();
     note("the command works without faults, so the search begins");

@@ -20,9 +20,8 @@ use crate::crash::finding::list;
 use crate::crash::mistake::Mistake;
 use crate::crash::node::LINES_MAX;
 use crate::crash::points::Crash;
-use crate::crash::replay::RECORD;
 use crate::crash::saved::fingerprint;
-use crate::files::create_for_failures;
+use crate::files::{RECORD, create_for_failures};
 use crate::report::{self, CrashCause, CrashSummary, Report, Verdict};
 use crate::terminal::printable;
 

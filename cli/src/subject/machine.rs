@@ -12,20 +12,20 @@ use std::path::{Component, Path, PathBuf};
 
 use samestep_guest::service::Bind;
 
-use super::subject::Subject;
+use super::Subject;
 use crate::Result;
 
 pub(crate) struct Machine {
     pub(crate) binds: BTreeMap<PathBuf, Bind>,
     pub(crate) variables: BTreeMap<OsString, OsString>,
     pub(crate) user_id: u32,
-    pub(super) hard_links: HardLinks,
+    pub(crate) hard_links: HardLinks,
 }
 
 /// The numbers of a device and of an inode on this machine.
-pub(super) type Inode = (u64, u64);
+pub(crate) type Inode = (u64, u64);
 /// For each file with several names, its absolute paths in the directory.
-pub(super) type HardLinks = BTreeMap<Inode, BTreeSet<PathBuf>>;
+pub(crate) type HardLinks = BTreeMap<Inode, BTreeSet<PathBuf>>;
 
 impl Machine {
     pub(crate) fn new(subject: &Subject) -> Result<Self> {
@@ -246,7 +246,7 @@ fn variables(subject: &Subject) -> BTreeMap<OsString, OsString> {
 }
 
 /// `None` unless this is a file with several names.
-pub(super) fn shared_inode(metadata: &Metadata) -> Option<Inode> {
+pub(crate) fn shared_inode(metadata: &Metadata) -> Option<Inode> {
     (metadata.is_file() && metadata.nlink() > 1).then(|| (metadata.dev(), metadata.ino()))
 }
 

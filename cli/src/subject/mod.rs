@@ -1,4 +1,8 @@
-//! The command under test, and the record from which a replay gets it again.
+//! The command that `crash` or `flaky` tests, and the record from which a replay gets it again.
+
+#![expect(clippy::disallowed_methods, reason = "the command gets the variables and the date of its user")]
+
+pub(crate) mod machine;
 
 use std::ffi::OsStr;
 use std::fmt::Write as _;
@@ -9,11 +13,9 @@ use std::{env, fs};
 
 use serde_json::{Value, json};
 
-use super::machine::mount_points;
-use super::replay::is_failure;
-use super::saved::FORMAT;
 use crate::Result;
-use crate::args::{CrashArgs, RESULTS};
+use crate::args::RESULTS;
+use machine::mount_points;
 
 #[derive(Clone)]
 pub(crate) struct Subject {
@@ -21,28 +23,23 @@ pub(crate) struct Subject {
     pub(crate) directory: PathBuf,
     /// In the syntax of the shell.
     pub(crate) command: String,
-    pub(super) check: Option<String>,
+    pub(crate) check: Option<String>,
     pub(crate) shares: Vec<PathBuf>,
     /// A rename across one of these fails with `EXDEV`, as on the machine of the search.
     pub(crate) mounts: Vec<PathBuf>,
     /// `false` for a saved failure of format 1.
-    pub(super) unbuffers_python: bool,
+    pub(crate) unbuffers_python: bool,
     /// The paths of results, which the command does not see.
-    pub(super) hidden: Vec<PathBuf>,
+    pub(crate) hidden: Vec<PathBuf>,
     /// The value of `PATH`. Other variables may be secrets, so a replay uses its own.
     pub(crate) searched: String,
     /// The day on which the clock begins.
-    pub(super) date: String,
+    pub(crate) date: String,
     /// `None` until it is known whether the command reads its standard input.
-    pub(super) input: Option<Vec<u8>>,
+    pub(crate) input: Option<Vec<u8>>,
 }
 
 impl Subject {
-    pub(super) fn new(args: &CrashArgs) -> Result<Self> {
-        let results = args.report.iter().cloned().chain(results_in(&args.output));
-        Ok(Self { check: args.check.clone(), ..Self::of_command(&args.command, &args.share, results)? })
-    }
-
     /// A command in the current directory, which does not see the paths of `results`.
     pub(crate) fn of_command(
         words: &[impl AsRef<OsStr>],
@@ -70,12 +67,12 @@ impl Subject {
     }
 
     /// The directory as a path of the node's disk.
-    pub(super) fn top(&self) -> &Path {
+    pub(crate) fn top(&self) -> &Path {
         self.directory.strip_prefix("/").unwrap_or(&self.directory)
     }
 
     /// A path of the node's disk, as the user would type it. It has one line.
-    pub(super) fn show(&self, path: &Path) -> String {
+    pub(crate) fn show(&self, path: &Path) -> String {
         let path = path.strip_prefix(self.top()).map_or_else(|_| Path::new("/").join(path), Path::to_owned);
         match path.to_str() {
             Some("") => ".".to_owned(),
@@ -142,27 +139,6 @@ impl Subject {
     }
 }
 
-/// The paths that failures in `output` have or will get. The user's own files in that directory stay visible.
-fn results_in(output: &Path) -> Vec<PathBuf> {
-    let is_new = |it: &Path| it != Path::new("") && it.symlink_metadata().is_err();
-    // The first find creates the missing parents of the output, and later runs must not notice that.
-    if let Some(created) = output.ancestors().take_while(|it| is_new(it)).last() {
-        return vec![created.to_owned()];
-    }
-    let is_marker = |it: &Path| {
-        it.ends_with(".gitignore") && fs::read(it).is_ok_and(|text| text.starts_with(b"# Samestep"))
-    };
-    let entries = fs::read_dir(output).into_iter().flatten().flatten().map(|entry| entry.path());
-    let (mut failures, others): (Vec<_>, Vec<_>) = entries.partition(|it| is_failure(it));
-    if output == Path::new(RESULTS) || matches!(&others[..], [only] if is_marker(only)) {
-        return vec![output.to_owned()];
-    }
-    failures.sort_unstable();
-    let numbered = (1..u32::MAX).map(|number| output.join(number.to_string()));
-    failures.extend(numbered.filter(|it| is_new(it)).take(FAILURES_MAX));
-    failures
-}
-
 /// Resolves the links in the part of `path` that exists.
 fn resolved(path: &Path) -> Result<PathBuf> {
     let path = absolute(path)?;
@@ -184,5 +160,5 @@ fn quoted(word: &OsStr) -> String {
     if text.is_empty() { "''".to_owned() } else { text }
 }
 
-/// No search has more causes, because it reports only a few per mistake.
-const FAILURES_MAX: usize = 32;
+/// A record without the key `format` has format 1.
+pub(crate) const FORMAT: u64 = 2;
