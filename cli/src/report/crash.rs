@@ -9,6 +9,9 @@ use crate::terminal::counted;
 
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct CrashSummary {
+    /// In the syntax of the shell.
+    pub(crate) command: String,
+    pub(crate) check: Option<String>,
     /// Number of points that have met all their faults.
     pub(crate) points: usize,
     pub(crate) points_left: usize,

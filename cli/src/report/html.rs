@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use samestep_sim::command::{COLOURS, Effect, escape_html};
 
-use super::{Cause, Report, headline};
+use super::{Cause, CrashSummary, Report, headline};
 use crate::terminal::{counted, printable};
 
 impl Report {
@@ -41,6 +41,7 @@ impl Report {
         let images = self.images.iter().map(|(name, id)| vec![name.clone(), id.clone()]);
         let images = [vec![String::new(), "id".to_owned()]].into_iter().chain(images);
         let sections = [
+            ("Test", self.crash.iter().map(crash_test).collect()),
             ("Causes", self.causes.iter().map(|cause| article(cause, self.unit())).collect()),
             ("Abandoned runs", abandoned.collect()),
             ("Notes", notes.concat()),
@@ -83,6 +84,14 @@ impl Report {
     }
 }
 
+/// The command, and the rule for its states.
+fn crash_test(crash: &CrashSummary) -> String {
+    let command = escaped(&crash.command);
+    let check = crash.check.as_ref().map(|check| format!(": <code>{}</code>", escaped(check)));
+    let rule = escaped(&crash.rule) + &check.unwrap_or_default();
+    format!("<p>Command: <code>{command}</code></p><p>Rule: after each crash, {rule}</p>")
+}
+
 fn article(cause: &Cause, unit: &str) -> String {
     let links = cause.directory_from_report.as_deref().map(|directory| {
         let encode = |byte: u8| {
@@ -97,8 +106,9 @@ fn article(cause: &Cause, unit: &str) -> String {
             cause.crash.is_none().then(|| format!(r#" · <a href="{url}/timeline.html">timeline</a>"#));
         format!(r#"{} · <a href="{url}/report.txt">report</a>"#, timeline.unwrap_or_default())
     });
-    let [title, command, story] =
-        [&headline(&cause.message), &cause.command, &cause.story].map(|it| escaped(it));
+    // The story of `crash` begins with its headline.
+    let story = cause.story.strip_prefix(&format!("{}\n", cause.message)).unwrap_or(&cause.story);
+    let [title, command, story] = [&headline(&cause.message), &cause.command, story].map(escaped);
     let (runs, links) = (counted(cause.runs, unit), links.unwrap_or_default());
     format!(
         "<article><h3>{title}</h3><p>{runs} · <code>{command}</code>{links}</p><pre>{story}</pre></article>\n"

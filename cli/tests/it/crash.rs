@@ -178,13 +178,16 @@ fn a_failure_is_replayed_exported_and_traced() {
     symlink("sub/a\x1b<\nb", project.path("link")).unwrap();
     project.script("save", "echo begun; ls >link");
     project.expect(
-        "crash --report report.xml --report r.md --report r.html ./save",
+        "crash --report report.xml --report r.md --report r.html ./save a<b",
         1,
         r"kill: sub/a\u{1b}<\nb is empty",
     );
     for page in ["r.md", "r.html"].map(|name| project.read(name)) {
         assert!(page.contains(" states") && !page.contains(" runs"), "{page}");
     }
+    let page = project.read("r.html");
+    assert!(page.contains("a&lt;b") && page.contains("their old or their new contents"), "{page}");
+    assert_eq!(page.matches("kill: sub/").count(), 1, "{page}");
     let xml = project.read("report.xml");
     assert_eq!(
         roxmltree::Document::parse(&xml)

@@ -82,6 +82,8 @@ impl<'a> Reporter<'a> {
         report.notes.extend(refusals.map(|(_, text)| Detail.note(text.clone())));
         let survives_power_cuts = !has_failed && results.tallies.contains_key(&Fault::PowerCut);
         report.crash = Some(CrashSummary {
+            command: subject.command.clone(),
+            check: subject.check.clone(),
             points: results.points_tried,
             points_left: results.points_left,
             crashes: results.tallies.clone(),
