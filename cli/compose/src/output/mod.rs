@@ -5,6 +5,7 @@ mod error_line;
 pub(crate) mod secrets;
 mod suites;
 mod tail;
+mod targets;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +17,7 @@ use closing::{is_closing, is_closing_after_suite};
 use error_line::{error_line, is_mild};
 use suites::Suite;
 use tail::{Tail, plain};
+use targets::Targets;
 
 /// The output of one start of a program. Standard output has the index 0, and standard error 1.
 #[derive(Debug, Default)]
@@ -28,6 +30,7 @@ pub(crate) struct Output {
     suites: [Suite; 2],
     /// The output after the last summary of a suite.
     after_suite: Tail,
+    targets: Targets,
     seen: UsualOutput,
 }
 
@@ -88,6 +91,13 @@ impl OutputReader for Output {
             // Either line can be the one that distinguishes two bugs.
             exit.complaints.push(complaint(Some(format!("{error}; {words}"))));
         }
+        for words in self.targets.errors(is_usual) {
+            if !exit.complaints.is_empty()
+                && exit.complaints.iter().all(|it| it.words.as_ref() != Some(&words))
+            {
+                exit.complaints.push(complaint(Some(words)));
+            }
+        }
         let has_error = exit.complaints.iter().any(|it| !it.is_nameless);
         exit.has_closing_words |=
             has_error && usual.last_words.iter().any(|last| shape(last) == shape(&words));
@@ -117,7 +127,9 @@ impl Output {
         self.unfinished[stream].clear();
         let before = self.suites[stream].summaries;
         self.suites[stream].read_line(&line);
-        if self.suites[stream].summaries > before {
+        let is_summary = self.suites[stream].summaries > before;
+        self.targets.read_line(&line, is_summary, self.suites.iter().map(Suite::failed_tests).sum());
+        if is_summary {
             self.after_suite = Tail::default();
         } else if self.suites.iter().any(|suite| suite.summaries > 0) {
             self.after_suite.append(Duration::ZERO, format!("{line}\n").as_bytes());

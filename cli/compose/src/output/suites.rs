@@ -75,6 +75,10 @@ impl Suite {
         tests.map(|(_, test)| test.complaint(&is_usual)).collect()
     }
 
+    pub(super) const fn failed_tests(&self) -> usize {
+        if self.summaries > 0 { self.tests.len() } else { 0 }
+    }
+
     /// Keeps the lines that say more about a later one.
     fn read_context(&mut self, line: &str) {
         let text = line.trim_start();

@@ -130,6 +130,24 @@ fn a_line_of_a_passing_run_names_no_cause() {
 }
 
 #[test]
+fn each_failed_target_of_make_has_its_own_error() {
+    let suite = (0, false, "FAILED t.py::a - lost\n1 failed in 1s\n");
+    let sum = (0, false, "./sum\nthe sum is wrong\n");
+    let outer = (0, true, "make: *** [a] Error 2\n");
+    let inner = (0, true, "make[1]: *** [b] Error 1\n");
+    let cases: [(&[Write], &[&str]); 5] = [
+        (&[sum, outer, (0, false, "it is lost\n"), outer], &["it is lost", "the sum is wrong"]),
+        (&[sum, outer, suite, outer], &["t.py::a - lost", "the sum is wrong"]),
+        (&[suite, outer, (0, false, "./sum\n"), outer], &["t.py::a - lost", "make: *** [a] Error 2"]),
+        (&[sum, inner, outer], &["the sum is wrong"]),
+        (&[sum, inner, suite, inner, outer], &["t.py::a - lost", "the sum is wrong"]),
+    ];
+    for (writes, expected) in cases {
+        assert_eq!(errors(&explain(writes, "./sum\n")), expected, "{writes:?}");
+    }
+}
+
+#[test]
 fn a_usual_last_line_with_other_numbers_is_a_closing_line_after_an_error() {
     let exits = ["it is lost\nstopped 7 workers\n", "stopped 7 workers\n"]
         .map(|text| explain(&[(0, false, text)], "stopped 9 workers"));
