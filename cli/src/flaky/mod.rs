@@ -16,13 +16,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use samestep_compose::LoneCommand;
-use samestep_sim::command::{Listener, NoteKind, Pace};
+use samestep_sim::command::{Listener, Note, NoteKind, Pace};
 
 use crate::args::{FlakyArgs, RESULTS, ReplayArgs, SearchArgs};
 use crate::files::{RECORD, create_for_failures, read_json};
 use crate::report::{INCONCLUSIVE, Report};
 use crate::search::{Target, search};
-use crate::terminal::{note, print, word};
+use crate::terminal::{counted, note, print, word};
 use crate::{Result, merge, signals};
 pub(crate) use build::record_test;
 use build::{Build, Program};
@@ -60,7 +60,15 @@ fn search_all(args: &FlakyArgs, output: PathBuf, empty: &Report) -> Result<Repor
                 time_left = time_left.zip(time).map(|(left, used)| left.saturating_sub(used));
                 reports.push((Path::new(""), report));
             }
-            result => return result,
+            result => {
+                let mut report = result?;
+                let passed = reports
+                    .iter()
+                    .map(|(_, it)| format!("{} passed {}", it.project, counted(it.runs, "run")));
+                report.notes.extend(passed.map(|text| NoteKind::Detail.note(text)));
+                report.notes.extend(unsearched(&build.programs[index + 1..]));
+                return Ok(report);
+            }
         }
     }
     let Some((_, first)) = reports.first() else {
@@ -84,6 +92,13 @@ fn search_all(args: &FlakyArgs, output: PathBuf, empty: &Report) -> Result<Repor
     );
     sum.notes.extend(gaps.map(|text| NoteKind::NotTried.note(text)));
     Ok(sum)
+}
+
+/// The replay of a fix runs only the binary that has failed, so the user must know of the others.
+fn unsearched(programs: &[Program]) -> Option<Note> {
+    let names = programs.iter().map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
+    let text = format!("the search ended before these test binaries: {names}");
+    (!programs.is_empty()).then(|| NoteKind::Warning.note(text))
 }
 
 fn search_one(

@@ -98,8 +98,10 @@ fn cargo_builds_on_the_host_for_the_search_and_again_for_the_replay() {
     project.write("Cargo.toml", "[package]\nname = \"late\"\nedition = \"2021\"\n[workspace]\n");
     project.write("src/lib.rs", "");
     project.write("tests/worker.rs", RUST_TEST);
+    project.write("tests/zone.rs", "");
     project.expect("flaky -- cargo test --target-dir target misspelt", 3, "no test ran");
-    project.expect("flaky -- cargo test --target-dir target", 1, "FAILED is_done");
+    let text = project.expect("flaky -- cargo test --target-dir target", 1, "FAILED is_done");
+    assert!(text.contains("before these test binaries: zone\n"), "{text}");
     project.expect("replay sim-failures/1", 1, "this failure has the saved cause");
     project.write("tests/worker.rs", &RUST_TEST.replacen("#[test]", "#[cfg(any())]", 1));
     project.expect("replay sim-failures/1", 3, "only 1 of the search's 2 tests ran");
