@@ -107,6 +107,19 @@ fn cargo_builds_on_the_host_for_the_search_and_again_for_the_replay() {
     project.expect("replay sim-failures/1", 3, "only 1 of the search's 2 tests ran");
 }
 
+#[test]
+fn a_test_of_go_is_built_on_the_host_and_skipping_it_is_no_fix() {
+    require!(installed("go"));
+    let project = require!(Project::new(""));
+    project.write("go.mod", "module late\n");
+    project.write("late_test.go", GO_TEST);
+    project.expect("flaky -- go test -vet=off -run Misspelt", 3, "no test ran");
+    project.expect("flaky --shrink 0 -- go test -vet=off", 1, "FAILED TestDone");
+    project.expect("replay sim-failures/1", 1, "this failure has the saved cause");
+    project.write("late_test.go", &GO_TEST.replace("done :=", "t.Skip(); done :="));
+    project.expect("replay sim-failures/1", 3, "no test ran");
+}
+
 fn project_with(source: &str) -> Result<Project, Missing> {
     let project = Project::new(COMPOSE)?;
     compile(&project, source);
@@ -164,3 +177,14 @@ fn is_done() {
 #[test]
 fn other() {}
 ";
+
+const GO_TEST: &str = r#"
+package late
+import ("os"; "testing"; "time")
+func TestDone(t *testing.T) {
+    done := make(chan error, 1)
+    go func() { done <- os.Mkdir("up", 0700) }()
+    time.Sleep(time.Millisecond)
+    if len(done) == 0 { t.Fatal("the worker is late") }
+}
+"#;

@@ -3,7 +3,7 @@
 use crate::ci::packages::{Package, Workspace};
 use crate::ci::row::{Mode, Row};
 use crate::ci::tools::{
-    ACTIONLINT, ARM64_GCC, ARM64_STD, CHROMIUM, CLIPPY, DENY, GDB, IMAGES, LAST_RELEASE, LMDB, MACOS_STD,
+    ACTIONLINT, ARM64_GCC, ARM64_STD, CHROMIUM, CLIPPY, DENY, GDB, GO, IMAGES, LAST_RELEASE, LMDB, MACOS_STD,
     MDBOOK, MIRI, NEXTEST, NIGHTLY, NIGHTLY_SOURCE, QEMU_USER, ROOTS, RUSTFMT, SEMVER_CHECKS, SERVERS,
     VALGRIND, WINDOWS_STD,
 };
@@ -318,7 +318,7 @@ pub(super) const ROWS: &[Row] = &[
         commands: &["cargo test --bin samestep --test it"],
         packages: is_cli,
         filters_tests: true,
-        wants: &[CHROMIUM, GDB, SERVERS, ROOTS, IMAGES],
+        wants: &[CHROMIUM, GDB, GO, SERVERS, ROOTS, IMAGES],
         ..OUTER
     },
     Row {

@@ -69,6 +69,9 @@ macro_rules! debian {
 
 macro_rules! conda_forge {
     ($program:literal) => {
+        conda_forge!($program, $program)
+    };
+    ($program:literal, $package:literal) => {
         Tool {
             name: $program,
             probe: Some(concat!("command -v ", $program)),
@@ -76,7 +79,7 @@ macro_rules! conda_forge {
                 "micromamba create --yes --channel conda-forge --prefix \"$PWD\"/target/tools/",
                 $program,
                 " ",
-                $program
+                $package
             ),
             bin: Some(concat!("target/tools/", $program, "/bin")),
             advice: concat!("install ", $program, ", or micromamba to fetch it"),
@@ -121,6 +124,7 @@ pub(super) const VALGRIND: Tool = debian!("valgrind", "command -v valgrind");
 
 pub(super) const ACTIONLINT: Tool = conda_forge!("actionlint");
 pub(super) const DENY: Tool = conda_forge!("cargo-deny");
+pub(super) const GO: Tool = conda_forge!("go", "go-nocgo");
 pub(super) const MDBOOK: Tool = conda_forge!("mdbook");
 pub(super) const NEXTEST: Tool = conda_forge!("cargo-nextest");
 
