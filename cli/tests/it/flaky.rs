@@ -47,6 +47,13 @@ fn a_child_process_the_end_of_a_wait_and_a_read_of_the_clock_can_be_late() {
 }
 
 #[test]
+fn a_failure_that_needs_three_slow_attempts_is_shrunk_to_three_delays() {
+    let project = require!(project_with(ATTEMPTS));
+    let text = project.expect("flaky --seed 2 -- ./subject", 1, "this failure needs a delay of 2");
+    assert_eq!(text.matches(" stalls for ").count(), 3, "{text}");
+}
+
+#[test]
 fn both_commands_find_a_race_without_a_system_call_in_their_first_runs() {
     let project = require!(project_with(&RACE.replace("WINDOW", "")));
     project.expect("flaky --runs 24 -- ./subject", 1, " in sell at ");
@@ -146,6 +153,18 @@ int main(void) {
     WAIT;
     if (access("up", F_OK)) { puts("the worker is late"); return 1; }
 }
+"#;
+
+const ATTEMPTS: &str = r#"
+int is_slow(void) {
+    struct timeval a, b;
+    gettimeofday(&a, 0);
+    for (int i = 0; i < 20; i++) usleep(100);
+    gettimeofday(&b, 0);
+    timersub(&b, &a, &a);
+    return a.tv_sec || a.tv_usec > 10000;
+}
+int main(void) { if (is_slow() && is_slow() && is_slow()) { puts("each attempt is slow"); return 1; } }
 "#;
 
 const RACE: &str = r#"
