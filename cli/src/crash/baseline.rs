@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use samestep_guest::service::{REFUSED_CALL, RING_ORDER, Tracer};
+use samestep_guest::service::{REFUSED_CALL, Tracer, UNRECORDED};
 use samestep_sim::crash::{Action, FileState, Reach, Scope, Step, Walk};
 
 use super::calls;
@@ -246,11 +246,9 @@ fn first_run(node: &mut Node) -> Result<Run> {
 
 fn require_success(run: &Run, program: &str, when: &str) -> Result<()> {
     // If the program does without a refused call, that is only a detail of the report.
-    for (_, warning) in run
-        .warnings
-        .iter()
-        .filter(|(key, _)| *key != RING_ORDER && (run.exit_code != Some(0) || !key.starts_with(REFUSED_CALL)))
-    {
+    for (_, warning) in run.warnings.iter().filter(|(key, _)| {
+        !key.starts_with(UNRECORDED) && (run.exit_code != Some(0) || !key.starts_with(REFUSED_CALL))
+    }) {
         note(&format!("warning: {warning}"));
     }
     let advice = match run.exit_code {

@@ -1,5 +1,6 @@
 //! Recognizes the usual mistakes in the calls on a file. If none of them fits, a story has no remedy.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use samestep_sim::crash::{Action, FileState, Step};
@@ -20,6 +21,7 @@ pub(super) enum Mistake {
     RemovalFirst,
     IgnoredError,
     UnsyncedDirectory,
+    UncoveredWrite,
 }
 
 /// The facts about one file after a crash.
@@ -48,6 +50,7 @@ impl Mistake {
                 | Self::TornAppend
                 | Self::PartialWrites
                 | Self::UnsyncedData
+                | Self::UncoveredWrite
         )
     }
 
@@ -77,6 +80,9 @@ impl Mistake {
             Self::PartialWrites => {
                 "only some writes since the last sync survive. Sync between writes that depend on each other, and let recovery ignore incomplete ones"
             }
+            Self::UncoveredWrite => {
+                "a sync covers only the writes that ended before it began, and that are in its range. Wait for the write first, or set IOSQE_IO_LINK on it"
+            }
             Self::UnsyncedData => {
                 "the data is not synced. Call fsync on the file before anything depends on it"
             }
@@ -105,6 +111,13 @@ impl Evidence<'_> {
             } else {
                 Mistake::UnsyncedDirectory
             });
+        }
+        if self.is_lost
+            && !self.loses_metadata
+            && is_synced(&history)
+            && a_sync_ends_after_each_write(&history)
+        {
+            return Some(Mistake::UncoveredWrite);
         }
         if is_whole {
             return self.is_lost.then_some(Mistake::UnsyncedData);
@@ -219,6 +232,19 @@ fn is_synced(calls: &[&Step]) -> bool {
         .rev()
         .take_while(|step| !is_file_sync(step))
         .any(|step| is_write(step) || is_overwrite(step))
+}
+
+/// `false` without a write. The calls can be those of several files that have had one name.
+fn a_sync_ends_after_each_write(calls: &[&Step]) -> bool {
+    let mut unsynced = BTreeSet::new();
+    for step in calls {
+        if is_file_sync(step) {
+            unsynced.remove(&step.file);
+        } else if is_write(step) {
+            unsynced.insert(step.file);
+        }
+    }
+    unsynced.is_empty() && calls.iter().any(|step| is_write(step))
 }
 
 const fn is_file_sync(step: &Step) -> bool {

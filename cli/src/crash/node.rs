@@ -205,7 +205,7 @@ impl Node {
             binds: binds.clone().into_iter().collect(),
             mounts: self.subject.mounts.iter().map(mount).collect(),
             has_init: true,
-            has_prompt_workers: true,
+            is_recorded: true,
             process_id_offset,
             tracer: self.tracer.clone(),
             ..Service::default()

@@ -49,5 +49,14 @@ fn crash_has_rings_and_names_the_orders_that_it_leaves_out() {
     require!(store("", "")).expect(arguments, 0, "other orders in which the operations of io_uring");
 }
 
+#[test]
+fn crash_finds_a_write_that_its_sync_does_not_cover() {
+    for way in ["unlinked", "group", "offset"] {
+        let arguments =
+            format!("crash --without full_disk --check './commit linked once' ./commit {way} once");
+        require!(store("", "")).expect(&arguments, 1, "remedy: a sync covers only");
+    }
+}
+
 const UNCONFINED: &str = "security_opt: [seccomp=unconfined]";
 const LOST: &str = "a confirmed commit is lost";

@@ -32,8 +32,8 @@ pub struct Service {
     pub counts_delays: bool,
     /// Whether the container has an init process, so that the program is not process 1.
     pub has_init: bool,
-    /// Whether no worker of io_uring is delayed, because only one run is recorded. See [`RING_ORDER`].
-    pub has_prompt_workers: bool,
+    /// Whether the program has only one run, which is recorded. io_uring then delays each write, and no other operation.
+    pub is_recorded: bool,
     /// Is added to the id of the first process, so that it differs from those of an earlier boot.
     pub process_id_offset: u32,
     /// Qualifies the host name in `/etc/hosts`.
@@ -127,5 +127,5 @@ pub const MARKS: &str = "proc/copied-up";
 /// The beginning of the key of each warning about a call that most programs do without.
 pub const REFUSED_CALL: &str = "refused-call:";
 
-/// The key of the warning that a program with [`Service::has_prompt_workers`] has used such a worker.
-pub const RING_ORDER: &str = "order of io_uring";
+/// The beginning of the key of each warning about something that a run with [`Service::is_recorded`] leaves out.
+pub const UNRECORDED: &str = "unrecorded:";

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use samestep_guest::service::{REFUSED_CALL, RING_ORDER};
+use samestep_guest::service::{REFUSED_CALL, UNRECORDED};
 use samestep_sim::command::NoteKind::{Detail, NotChecked, Warning};
 use samestep_sim::command::{Note, write_failure};
 use samestep_sim::crash::Failures;
@@ -75,8 +75,8 @@ impl<'a> Reporter<'a> {
         if results.judge.coverage.has_stdout && baseline.prints_only_at_the_end() {
             report.notes.push(NotChecked.note(BUFFERED.to_owned()));
         }
-        let order = baseline.end.run.warnings.iter().find(|(key, _)| *key == RING_ORDER);
-        report.notes.extend(order.map(|(_, text)| NotChecked.note(text.clone())));
+        let unrecorded = baseline.end.run.warnings.iter().filter(|(key, _)| key.starts_with(UNRECORDED));
+        report.notes.extend(unrecorded.map(|(_, text)| NotChecked.note(text.clone())));
         let warnings = [&*baseline.end.run].into_iter().chain(&baseline.check).flat_map(|run| &run.warnings);
         let refusals = warnings.filter(|(key, _)| key.starts_with(REFUSED_CALL));
         report.notes.extend(refusals.map(|(_, text)| Detail.note(text.clone())));

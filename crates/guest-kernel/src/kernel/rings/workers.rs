@@ -104,8 +104,9 @@ impl Rings<'_> {
         self.state.delays.decisions.is_empty()
     }
 
-    pub fn take_delay(&mut self) -> Option<Delay> {
-        self.state.delays.take(self.clocks.monotonic)
+    pub fn take_delay(&mut self, id: OperationId) -> Option<Delay> {
+        let is_write = self.operation(id).opcode.way() == Way::Transfer(ready::OUT);
+        self.state.delays.take(self.clocks.monotonic, is_write)
     }
 
     /// Queues an operation if it needs a worker. Returns whether it does.
@@ -208,8 +209,12 @@ impl Rings<'_> {
 
 impl Delays {
     /// From 16 µs to 33 ms. A smaller decision is a shorter delay, so that shrinking finds the shortest.
-    fn take(&mut self, now: Duration) -> Option<Delay> {
-        let decision = self.decisions.pop_front()?.checked_sub(1).filter(|it| *it < Decision::DELAYS)?;
+    fn take(&mut self, now: Duration, is_write: bool) -> Option<Delay> {
+        let decision = self.decisions.pop_front()?;
+        if decision == Decision::LATE_IF_WRITE {
+            return is_write.then_some(Delay { time: FREE_DELAY_MAX, is_after: false });
+        }
+        let decision = decision.checked_sub(1).filter(|it| *it < Decision::DELAYS)?;
         let time = Duration::from_micros(16 << (decision / 2));
         let paid_at = self.paid_at.max(now) + time * SHARE;
         if time > FREE_DELAY_MAX {

@@ -44,7 +44,7 @@ pub(super) struct Reporter {
     /// Whether a restart hides the error of the program.
     restarts: bool,
     is_service: bool,
-    pub(super) has_prompt_workers: bool,
+    pub(super) is_recorded: bool,
     compute_limit: Duration,
     executable: Option<PathBuf>,
     /// The executables and libraries that were loaded.
@@ -91,7 +91,7 @@ impl Reporter {
             fails_on_panic: settings.fails_on_panic,
             fails_on_unsupported: settings.fails_on_unsupported,
             restarts,
-            has_prompt_workers: settings.service.has_prompt_workers,
+            is_recorded: settings.service.is_recorded,
             is_service: settings.service.is_compose,
             compute_limit: settings.compute_limit,
             executable: if let Main::Executable(path) = main { Some(path.clone()) } else { None },
@@ -379,6 +379,12 @@ impl Reporter {
             io::Error::from_raw_os_error(errno)
         );
         self.providers.warn(&[crate::service::REFUSED_CALL, call].concat(), &message);
+    }
+
+    pub(super) fn note_unrecorded(&self, text: &str) {
+        if self.is_recorded {
+            self.providers.warn(&[crate::service::UNRECORDED, text].concat(), text);
+        }
     }
 
     fn warn_of_refused_ring(&self) {

@@ -309,10 +309,10 @@ impl Session {
 
     fn decide(&mut self, decision: Decision) -> Reply {
         let personality = self.setup.personality;
-        if decision == Decision::Delay && self.first_program().reporter.has_prompt_workers {
+        if decision == Decision::Delay && self.first_program().reporter.is_recorded {
             let message = "other orders in which the operations of io_uring can complete. `samestep test` searches them";
-            self.providers.warn(crate::service::RING_ORDER, message);
-            return Reply::Decisions(vec![0; personality.decisions_ahead]);
+            self.first_program().reporter.note_unrecorded(message);
+            return Reply::Decisions(vec![Decision::LATE_IF_WRITE; personality.decisions_ahead]);
         }
         if decision == Decision::Strategy {
             let table = match &self.inspected {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::scheduler::{report_preemption, switch};
 use super::{current, handle_signals, with, with_kernel};
-use crate::linux::kernel::rings::Delay;
+use crate::linux::kernel::rings::{Delay, OperationId};
 use crate::linux::kernel::{Plan, Preemption, ThreadId, Visit};
 use crate::linux::wire::{Access, Decision, Reply, Step};
 
@@ -48,12 +48,12 @@ pub(crate) fn decide_preemption() -> Option<Preemption> {
 }
 
 /// Decides whether a worker of io_uring is late with its next operation.
-pub(crate) fn decide_delay() -> Option<Delay> {
+pub(crate) fn decide_delay(job: OperationId) -> Option<Delay> {
     with(|process| {
         if process.kernel.rings().lacks_delays() {
             process.ask(Decision::Delay);
         }
-        process.kernel.rings().take_delay()
+        process.kernel.rings().take_delay(job)
     })
 }
 

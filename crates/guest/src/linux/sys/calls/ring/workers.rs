@@ -71,7 +71,7 @@ fn run() -> ! {
 }
 
 fn work_on(job: OperationId) {
-    let delay = process::decide_delay();
+    let delay = process::decide_delay(job);
     if let Some(delay) = delay.filter(|delay| !delay.is_after) {
         sleep(job, delay);
     }
