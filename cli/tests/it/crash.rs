@@ -172,6 +172,16 @@ fn a_test_that_shows_nothing_does_not_pass() {
 }
 
 #[test]
+fn a_pass_names_the_processes_that_outlive_the_command() {
+    let project = require!(directory());
+    let save = "echo new >tmp; sync tmp; mv tmp data";
+    project.script("save", &format!("(sleep 1; echo newer >data) &\n{save}"));
+    project.expect("crash ./save", 0, "not checked: the later work of \"sleep\"");
+    project.script("save", &format!("sleep 1 &\n{save}; wait"));
+    assert!(!project.expect("crash ./save", 0, "PASSED").contains("later work"));
+}
+
+#[test]
 fn a_failure_is_replayed_exported_and_traced() {
     let project = require!(directory());
     project.write("sub/a\x1b<\nb", "old\n");

@@ -302,6 +302,8 @@ pub enum Report {
     GeneratedCode,
     /// The ids of [`Kernel::children`](crate::kernel::Kernel::children), after they have changed.
     Children(Vec<u32>),
+    /// The name of a child that still runs when the kernel ends.
+    Survivor(String),
     /// The process that [`Reply::Kill`] has ended, with the name of its executable.
     Killed(u32, String),
     /// A process has crashed. Unless it is the first one, the program continues.

@@ -146,6 +146,9 @@ impl Reporter {
                 }
                 Report::Warning { message, stack } => self.warn(&message, &stack),
                 Report::Refused { call, errno } => self.warn_of_refusal(&call, errno),
+                Report::Survivor(name) => self.note_unrecorded(&format!(
+                    "the later work of {name:?}, which still runs in the background when the command exits"
+                )),
                 Report::RefusedRing => self.warn_of_refused_ring(),
                 Report::LateOperation(text) => {
                     self.simulator.iter().for_each(|it| it.log_late_operation(text.clone()));
