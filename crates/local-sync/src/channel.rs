@@ -62,6 +62,9 @@ pub enum TrySendError<T> {
 impl<T> LocalSender<T> {
     /// Sends a value. If the channel is full, waits for capacity, in FIFO order.
     ///
+    /// The value enters the channel when this future completes. So concurrent sends can arrive in any order, even from one
+    /// task. To keep an order, await each send before the next one.
+    ///
     /// If this future is dropped before it completes, it drops the value and sends nothing.
     ///
     /// # Errors

@@ -19,7 +19,7 @@ use crate::operations::OpFuture;
 use crate::shard::ShardCore;
 use crate::shard::time::UringTime;
 use crate::sys::{
-    Address, AwaitMode, Completion, CompletionHandler, Message, OnDrop, Owned, Submission, Tag,
+    Address, AwaitMode, Completion, CompletionHandler, Descriptor, Message, OnDrop, Owned, Submission, Tag,
 };
 
 /// A datagram socket and the datagram that it has received.
@@ -27,7 +27,7 @@ pub(super) struct Datagrams(Rc<State>);
 
 struct State {
     core: Rc<ShardCore>,
-    fd: RefCell<Option<OwnedFd>>,
+    fd: RefCell<Option<Descriptor>>,
     /// The capacity of a receive buffer.
     bytes_max: usize,
     /// Received, but not yet returned by a call.
@@ -52,7 +52,7 @@ impl Datagrams {
     pub(super) fn new(core: Rc<ShardCore>, fd: OwnedFd, bytes_max: usize) -> Self {
         Self(Rc::new(State {
             core,
-            fd: RefCell::new(Some(fd)),
+            fd: RefCell::new(Some(Descriptor::new(fd))),
             bytes_max,
             datagram: RefCell::default(),
             spare: RefCell::default(),
@@ -127,7 +127,7 @@ impl Datagrams {
         }
     }
 
-    pub(super) fn fd(&self) -> io::Result<Ref<'_, OwnedFd>> {
+    pub(super) fn fd(&self) -> io::Result<Ref<'_, Descriptor>> {
         Ref::filter_map(self.0.fd.borrow(), Option::as_ref).map_err(|_| closed())
     }
 
@@ -136,8 +136,7 @@ impl Datagrams {
         drop(self);
         let ended = state.waiters.until_true(|| state.receive.get().is_none());
         budget::charge_if_ready(cancelled(&state.core, ended, || state.end_receive())).await;
-        // The rings look the socket up by its number when a send starts, so it stays open until then. If a receiver is
-        // full, the socket is closed when its last send ends.
+        // If a receiver is full, the socket is closed when its last send ends.
         let sent = state.waiters.until_true(|| state.sends.get() == 0);
         let _ = UringTime(Rc::clone(&state.core)).timeout(SEND_TIMEOUT, sent).await;
     }

@@ -20,7 +20,7 @@ use super::{
 use crate::base::budget;
 use crate::base::slots::Key;
 use crate::shard::ShardCore;
-use crate::sys::{AwaitMode, Completion, CompletionHandler, Submission, is_ready};
+use crate::sys::{AwaitMode, Completion, CompletionHandler, Descriptor, Submission, is_ready};
 
 /// A listening TCP socket.
 ///
@@ -95,7 +95,7 @@ pub(super) struct Accepts(Rc<State>);
 struct State {
     core: Rc<ShardCore>,
     /// Non-blocking, because another shard or process may take a connection first.
-    fd: RefCell<Option<OwnedFd>>,
+    fd: RefCell<Option<Descriptor>>,
     /// The operation that waits for a connection.
     wait: Cell<Option<Key>>,
     /// The result of the last wait, until a call acts on it.
@@ -141,7 +141,7 @@ impl Accepts {
         rustix::io::ioctl_fionbio(&fd, true)?;
         let state = State {
             core,
-            fd: RefCell::new(Some(fd)),
+            fd: RefCell::new(Some(Descriptor::new(fd))),
             wait: Cell::default(),
             waited: Cell::default(),
             streak: Cell::default(),
@@ -164,7 +164,7 @@ impl Accepts {
         }
     }
 
-    pub(super) fn fd(&self) -> io::Result<Ref<'_, OwnedFd>> {
+    pub(super) fn fd(&self) -> io::Result<Ref<'_, Descriptor>> {
         Ref::filter_map(self.0.fd.borrow(), Option::as_ref).map_err(|_| closed())
     }
 

@@ -5,12 +5,13 @@ mod dropped;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
+use crate::base::contain;
 use crate::base::slots::Key;
 use crate::io_scheduler::{Class, DeviceScheduler, WaitingRequest};
 use crate::shard::ShardCore;
-use crate::sys::{AwaitMode, Closed, CompletionHandler, OnDrop, Outcome, RingId, Submission, Tag};
+use crate::sys::{AwaitMode, Closed, CompletionHandler, OnDrop, Outcome, Polled, RingId, Submission, Tag};
 
 /// An operation in flight. Resolves to its outcome.
 ///
@@ -143,7 +144,13 @@ impl Future for OpFuture {
         let this = &mut *self;
         let State::InFlight(key) = this.state else { return Poll::Ready(this.take_refusal()) };
         let mut driver = this.core.driver.borrow_mut();
-        ready!(driver.poll_ended(key, cx));
+        if let Polled::InFlight(replaced) = driver.poll_ended(key, cx) {
+            drop(driver);
+            if let Some(waker) = replaced {
+                contain::discard(waker);
+            }
+            return Poll::Pending;
+        }
         this.state = State::Over;
         Poll::Ready(driver.take(key))
     }

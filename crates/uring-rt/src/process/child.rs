@@ -12,12 +12,12 @@ use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use samestep_provider_traits::TimeProvider;
 
-use super::pipe::{UringPipe, Watched, ready};
+use super::pipe::{UringPipe, ready};
 use crate::base::affinity::unpinned;
 use crate::base::budget;
 use crate::shard::ShardCore;
 use crate::shard::time::UringTime;
-use crate::sys::{AwaitMode, Completion, CompletionHandler, RingId, Submission};
+use crate::sys::{AwaitMode, Completion, CompletionHandler, Descriptor, RingId, Submission};
 
 /// A child process. Created by [`UringProcess::spawn`](crate::UringProcess::spawn).
 ///
@@ -29,7 +29,7 @@ pub struct UringChild {
     /// `None` only while this is dropped.
     child: Option<Child>,
     /// The pidfd. `None` if the system denies it, so that the child must be polled.
-    ended: Option<Rc<Watched>>,
+    ended: Option<Descriptor>,
     /// The child's standard input, if the command set it to [`Stdio::piped`](std::process::Stdio::piped). Dropping this
     /// pipe closes the input.
     pub stdin: Option<UringPipe>,
@@ -43,7 +43,7 @@ impl UringChild {
     pub(super) fn spawn(core: &Rc<ShardCore>, command: &mut Command) -> io::Result<Self> {
         let mut child = unpinned(|| command.spawn())?;
         let ended = match pidfd_open(Pid::from_child(&child), PidfdFlags::empty()) {
-            Ok(fd) => Some(Rc::new(Watched(fd))),
+            Ok(fd) => Some(Descriptor::new(fd)),
             Err(Errno::NOSYS | Errno::PERM) => None,
             Err(error) => {
                 // The caller gets no handle to the process, so it must not go on.
@@ -96,8 +96,8 @@ impl Drop for UringChild {
                     self.core.spawn_here("reap a child", async move { wait(&core, &mut child, None).await }),
                 );
             };
-            let poll = Submission::poll(&*ended, libc::POLLIN);
-            let orphan = Rc::new(Orphan { child: RefCell::new(child), _ended: ended });
+            let poll = Submission::poll(&ended, libc::POLLIN);
+            let orphan = Rc::new(Orphan { child: RefCell::new(child) });
             // If the runtime has ended, this fails. The child is then reaped when this process exits or waits for it.
             let mut driver = self.core.driver.borrow_mut();
             let _ = driver.start(RingId::Main, poll, Some(orphan), 0, AwaitMode::Detached);
@@ -105,11 +105,7 @@ impl Drop for UringChild {
     }
 }
 
-async fn wait(
-    core: &Rc<ShardCore>,
-    child: &mut Child,
-    pidfd: Option<&Rc<Watched>>,
-) -> io::Result<ExitStatus> {
+async fn wait(core: &Rc<ShardCore>, child: &mut Child, pidfd: Option<&Descriptor>) -> io::Result<ExitStatus> {
     let mut pause = PAUSE_MIN;
     loop {
         if let Some(status) = child.try_wait()? {
@@ -127,7 +123,6 @@ async fn wait(
 /// A process whose handle was dropped.
 struct Orphan {
     child: RefCell<Child>,
-    _ended: Rc<Watched>,
 }
 
 impl CompletionHandler for Orphan {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::io::{self, ErrorKind};
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::rc::Rc;
 
 use samestep_provider_traits::{BufResult, IoBuf, IoBufMut};
@@ -10,10 +10,7 @@ use samestep_provider_traits::{BufResult, IoBuf, IoBufMut};
 use crate::base::budget;
 use crate::operations::OpFuture;
 use crate::shard::ShardCore;
-use crate::sys::{
-    Completion, CompletionHandler, OnDrop, RingId, Sink, Submission, TAG_IGNORED, is_ready,
-    unless_would_block,
-};
+use crate::sys::{Descriptor, OnDrop, RingId, Sink, Submission, TAG_IGNORED, is_ready, unless_would_block};
 
 /// A byte stream over a pipe, a terminal or a file. Clones are handles to the same stream. Dropping the last one closes
 /// it.
@@ -26,30 +23,16 @@ pub struct UringPipe {
 
 struct End {
     core: Rc<ShardCore>,
-    fd: Rc<Watched>,
+    fd: Descriptor,
     /// Other processes may share the mode of a standard stream, so that stays as it is.
     is_blocking: bool,
     /// How many bytes a write may have so that it does not block once the pipe is ready.
     write_bytes_max: usize,
 }
 
-/// A file descriptor that an operation may wait for.
-pub(super) struct Watched(pub(super) OwnedFd);
-
-impl AsRawFd for Watched {
-    fn as_raw_fd(&self) -> RawFd {
-        self.0.as_raw_fd()
-    }
-}
-
-impl CompletionHandler for Watched {
-    fn on_completion(self: Rc<Self>, _: Completion) {}
-}
-
 /// Waits until `fd` is ready for one of these `poll` events.
-pub(super) async fn ready(core: &Rc<ShardCore>, fd: &Rc<Watched>, events: i16) -> io::Result<()> {
-    let (poll, owner) = (Submission::poll(&**fd, events), Rc::clone(fd) as Rc<dyn CompletionHandler>);
-    OpFuture::start(core, RingId::Main, poll, Some(owner), TAG_IGNORED, OnDrop::Cancel)
+pub(super) async fn ready(core: &Rc<ShardCore>, fd: &Descriptor, events: i16) -> io::Result<()> {
+    OpFuture::start(core, RingId::Main, Submission::poll(fd, events), None, TAG_IGNORED, OnDrop::Cancel)
         .await
         .result()
         .map(drop)
@@ -60,14 +43,14 @@ impl UringPipe {
     pub(super) fn new(core: &Rc<ShardCore>, fd: OwnedFd) -> io::Result<Self> {
         let kind = rustix::fs::FileType::from_raw_mode(rustix::fs::fstat(&fd)?.st_mode);
         let write_bytes_max = if kind.is_file() { usize::MAX } else { PIPE_BYTES_ATOMIC };
-        let (core, fd) = (Rc::clone(core), Rc::new(Watched(fd)));
+        let (core, fd) = (Rc::clone(core), Descriptor::new(fd));
         Ok(Self { end: Rc::new(End { core, fd, is_blocking: true, write_bytes_max }) })
     }
 
     /// Wraps an end of a pipe that only this process has.
     pub(super) fn exclusive(core: &Rc<ShardCore>, fd: OwnedFd) -> io::Result<Self> {
         rustix::io::ioctl_fionbio(&fd, true)?;
-        let (core, fd) = (Rc::clone(core), Rc::new(Watched(fd)));
+        let (core, fd) = (Rc::clone(core), Descriptor::new(fd));
         Ok(Self { end: Rc::new(End { core, fd, is_blocking: false, write_bytes_max: usize::MAX }) })
     }
 
@@ -127,7 +110,7 @@ impl End {
             // all.
             if is_to_try
                 && (!self.is_blocking || is_ready(self.fd.as_raw_fd(), events))
-                && let Some(count) = call(&self.fd.0)
+                && let Some(count) = call(&self.fd)
             {
                 return count.inspect(|count| self.core.count_direct_call(*count));
             }
@@ -139,7 +122,7 @@ impl End {
 
 impl Drop for End {
     fn drop(&mut self) {
-        self.core.reap_cancelled(|| Rc::strong_count(&self.fd) == 1);
+        self.core.reap_cancelled(|| self.fd.users() == 0);
     }
 }
 

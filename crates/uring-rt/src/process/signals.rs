@@ -10,9 +10,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use signal_hook::SigId;
 use signal_hook::low_level::{pipe, unregister};
 
-use super::pipe::{Watched, ready};
+use super::pipe::ready;
 use crate::base::budget;
 use crate::shard::ShardCore;
+use crate::sys::Descriptor;
 
 /// A Unix signal, identified by its number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -51,7 +52,7 @@ impl Signal {
 pub struct UringSignals {
     core: Rc<ShardCore>,
     /// Becomes readable when a signal arrives.
-    reader: Rc<Watched>,
+    reader: Descriptor,
     /// The other end of `reader`. If no end were open, `reader` would be readable without a signal.
     writer: UnixStream,
     caught: Vec<Caught>,
@@ -67,7 +68,7 @@ impl UringSignals {
     pub(super) fn new(core: &Rc<ShardCore>, signals: &[Signal]) -> io::Result<Self> {
         let (reader, writer) = UnixStream::pair()?;
         reader.set_nonblocking(true)?;
-        let reader = Rc::new(Watched(reader.into()));
+        let reader = Descriptor::new(reader.into());
         let mut this = Self { core: Rc::clone(core), reader, writer, caught: Vec::new() };
         for signal in signals {
             if signal_hook::consts::FORBIDDEN.contains(&signal.0) || !(1..=64).contains(&signal.0) {
@@ -93,7 +94,7 @@ impl UringSignals {
         budget::charge().await;
         loop {
             // Empties the socket before it reads the flags, so that it misses no signal.
-            while rustix::io::read(&self.reader.0, &mut [0; 64]).is_ok_and(|count| count > 0) {}
+            while rustix::io::read(&self.reader, &mut [0; 64]).is_ok_and(|count| count > 0) {}
             let pending =
                 self.caught.iter().position(|caught| caught.is_pending.swap(false, Ordering::AcqRel));
             if let Some(index) = pending {

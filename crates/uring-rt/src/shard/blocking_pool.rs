@@ -73,7 +73,9 @@ impl BlockingPool {
         });
         let (mut job, mut refusal) = (Some(job), None);
         poll_fn(move |cx| {
-            lock(&oneshot).waker = Some(cx.waker().clone());
+            let replaced = lock(&oneshot).waker.replace(cx.waker().clone());
+            // Drops it after the lock is released, because a waker may run any code.
+            drop(replaced);
             if let Some(job) = job.take() {
                 refusal = shared.submit(job).err();
                 // The thread may always be faster than this poll, or always fail to start.

@@ -44,9 +44,9 @@ use crate::shard::shares_controller::Controllers;
 use crate::shard::spin::Spin;
 use crate::shard::timer_wheel::Wheel;
 use crate::sys::{
-    ActivateQueue, AwaitMode, Completion, CompletionHandler, CurrentGuard, Driver, Effect, ForkMark,
-    Heartbeat, JoinRef, ReadyList, Remote, RingId, Run, Submission, TaskHome, TaskRef, TaskSet, Wait,
-    new_task,
+    ActivateQueue, AwaitMode, Completion, CompletionHandler, CurrentGuard, Descriptor, Driver, Effect,
+    ForkMark, Heartbeat, JoinRef, ReadyList, Remote, RingId, Run, Submission, TaskHome, TaskRef, TaskSet,
+    Wait, new_task,
 };
 
 /// The state that all handles of a shard share.
@@ -55,6 +55,8 @@ pub(crate) struct ShardCore {
     pub(crate) timers: RefCell<Wheel<Option<Waker>>>,
     pub(crate) queues: RunQueues,
     pub(crate) remote: Arc<Remote>,
+    /// The eventfd of `remote`.
+    bell: Descriptor,
     /// The tasks that have been polled and have not ended. New tasks are only in their queues.
     tasks: TaskSet,
     pub(crate) locals: ShardLocals,
@@ -159,6 +161,7 @@ impl ShardCore {
             timers: RefCell::new(Wheel::new()),
             queue_now: RefCell::new(queues.queue(DEFAULT_QUEUE)),
             queues,
+            bell: remote.bell(),
             remote,
             tasks: TaskSet::new(),
             locals: ShardLocals::default(),
@@ -441,7 +444,7 @@ impl ShardCore {
     fn prepare_to_wait(&self) -> Wait {
         if !self.is_eventfd_read.replace(true) {
             let handler: Rc<dyn CompletionHandler> = Rc::new(WakeHandler(Weak::clone(&self.this)));
-            let read = Submission::read_event(&*self.remote);
+            let read = Submission::read_event(&self.bell);
             let started =
                 self.driver.borrow_mut().start(RingId::Main, read, Some(handler), 0, AwaitMode::Detached);
             started.expect("the driver must be open while the shard runs");
@@ -482,6 +485,7 @@ impl ShardCore {
                 Effect::Wake(target) => target.wake(),
                 Effect::Notify(owner, completion) => owner.on_completion(completion),
                 Effect::Drop(owned) => drop(owned),
+                Effect::DropWaker(waker) => contain::discard(waker),
             }
         }
     }

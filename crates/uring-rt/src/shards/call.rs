@@ -10,8 +10,8 @@ use std::thread;
 
 use samestep_provider_traits::JoinError;
 
-use super::inbox::{Call, Request, Sent, Start};
-use super::service_group::{Acquire, Permit, ServiceGroup};
+use super::inbox::{Call, Sent, Start};
+use super::service_group::{Permit, ServiceGroup};
 use super::{Peers, Shard, lock};
 use crate::base::wait_reason::WaitsOn;
 use crate::base::{budget, contain};
@@ -22,18 +22,13 @@ use crate::base::{budget, contain};
 pub struct RemoteCall<T> {
     peers: Arc<Peers>,
     target: usize,
-    /// `None` once it has a slot for its reply.
+    /// `None` after the first poll.
     unsent: Option<Box<dyn Unsent<T>>>,
-    /// The call, while the inbox is full.
-    call: Option<Call>,
-    /// Exists from the first attempt to send until the result is taken.
+    /// Exists from the first poll until the result is taken.
     oneshot: Option<Arc<Mutex<ReplySlot<T>>>>,
-    /// The ticket in the queue for the inbox.
+    group: Option<ServiceGroup>,
+    /// The ticket of a call that had to wait. It is from `group` if there is one, and otherwise from the inbox.
     ticket: Option<u64>,
-    /// The request for a permit of a service group, until it is granted.
-    acquire: Option<Acquire>,
-    /// The permit of a service group, until the call is sent and takes it along.
-    permit: Option<Permit>,
     /// For a call that fails without waiting.
     charge: budget::Charge,
 }
@@ -53,18 +48,16 @@ impl<T> RemoteCall<T> {
             peers,
             target,
             unsent: Some(Box::new(job)),
-            call: None,
             oneshot: None,
             ticket: None,
-            acquire: None,
-            permit: None,
+            group: None,
             charge: budget::Charge::default(),
         }
     }
 
     /// Makes the call wait for a permit of `group` before it is sent.
     pub(super) fn limited_by(mut self, group: &ServiceGroup) -> Self {
-        self.acquire = group.acquire(self.target);
+        self.group = group.has_shard(self.target).then(|| group.clone());
         self
     }
 
@@ -104,28 +97,18 @@ impl<T> Future for RemoteCall<T> {
             ready!(this.charge.poll(cx));
             return Poll::Ready(Err(CallError::NoSuchShard { shard: this.target, count: this.peers.len() }));
         };
-        if let Some(acquire) = &mut this.acquire {
-            this.permit = Some(ready!(acquire.poll(cx.waker())));
-            this.acquire = None;
-        }
         if let Some(unsent) = this.unsent.take() {
             // The slot is not shared yet, so it gets the waker without a lock.
             let oneshot = Arc::new(Mutex::new(ReplySlot { outcome: None, waker: Some(cx.waker().clone()) }));
-            this.call = Some(unsent.reply_to(Arc::clone(&oneshot)));
+            let call = unsent.reply_to(Arc::clone(&oneshot));
             this.oneshot = Some(oneshot);
+            // If the shard has ended, the drop of the call delivers the error, and wakes this task.
+            this.ticket = match &this.group {
+                Some(group) => group.send(&this.peers, this.target, call),
+                None => peer.send(call, || None).ok().and_then(Sent::wake_shard),
+            };
         } else if let Some(outcome) = take_reply(&mut this.oneshot, cx.waker()) {
             return Poll::Ready(outcome);
-        }
-        if let Some(call) = this.call.take() {
-            match peer.send(Request { call, permit: this.permit.take() }, &mut this.ticket, cx.waker()) {
-                Sent::Yes => {}
-                Sent::Full(Request { call, permit }) => {
-                    (this.call, this.permit) = (Some(call), permit);
-                    return Poll::Pending;
-                }
-                // The drop delivers the error, and wakes this task.
-                Sent::Ended(request) => drop(request),
-            }
         }
         WaitsOn::Call.note(cx.waker());
         Poll::Pending
@@ -151,8 +134,13 @@ impl<T> Unpin for RemoteCall<T> {}
 
 impl<T> Drop for RemoteCall<T> {
     fn drop(&mut self) {
-        if let (Some(ticket), Some(peer)) = (self.ticket, self.peers.get(self.target)) {
-            peer.remove_waiter(ticket);
+        let Some(ticket) = self.ticket else { return };
+        // The drop of a withdrawn call must not wake its caller.
+        let waker = self.oneshot.as_ref().and_then(|oneshot| lock(oneshot).waker.take());
+        drop(waker);
+        let ticket = self.group.as_ref().map_or(Some(ticket), |group| group.withdraw(self.target, ticket));
+        if let Some(ticket) = ticket {
+            self.peers[self.target].withdraw(ticket);
         }
     }
 }

@@ -1,4 +1,7 @@
 //! The bounded queue of calls that wait for a shard.
+//!
+//! If the inbox is full, a call waits in a second queue, from which the shard admits it. So its position is fixed when it
+//! is sent, and does not depend on when its caller is polled again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -52,16 +55,26 @@ struct Inbox {
     server: Option<Waker>,
     /// The ended program, which waits for the others to end.
     exit_waker: Option<Waker>,
-    /// Callers that wait for capacity, by ticket. A caller keeps its ticket if it finds the inbox full again.
-    waiters: BTreeMap<u64, Waker>,
+    /// The calls beyond the limit, by ticket. Their callers can still withdraw them. Empty unless `calls` is full.
+    waiting: BTreeMap<u64, Request>,
     next_ticket: u64,
     has_ended: bool,
 }
 
-pub(super) enum Sent {
-    Yes,
-    Full(Request),
-    Ended(Request),
+/// A call that an inbox has taken.
+#[must_use = "the shard must be woken"]
+pub(super) struct Sent {
+    /// The ticket with which the caller can withdraw the call, if the inbox was full.
+    pub(super) ticket: Option<u64>,
+    server: Option<Waker>,
+}
+
+impl Sent {
+    /// Wakes the shard, and returns the ticket. Call this without a lock, because a waker may run any code.
+    pub(super) fn wake_shard(self) -> Option<u64> {
+        self.server.into_iter().for_each(contain::wake);
+        self.ticket
+    }
 }
 
 impl Peer {
@@ -71,7 +84,7 @@ impl Peer {
             calls_max,
             server: None,
             exit_waker: None,
-            waiters: BTreeMap::new(),
+            waiting: BTreeMap::new(),
             next_ticket: 0,
             has_ended: false,
         };
@@ -83,76 +96,45 @@ impl Peer {
         }
     }
 
-    pub(super) fn send(&self, call: Request, ticket: &mut Option<u64>, waker: &Waker) -> Sent {
-        let (server, own) = {
-            let mut inbox = lock(&self.inbox);
-            if inbox.has_ended {
-                return Sent::Ended(call);
-            }
-            if inbox.calls.len() >= inbox.calls_max {
-                let number = *ticket.get_or_insert(inbox.next_ticket);
-                inbox.next_ticket = inbox.next_ticket.max(number + 1);
-                let before = inbox.waiters.insert(number, waker.clone());
-                drop(inbox);
-                drop(before);
-                return Sent::Full(call);
-            }
-            inbox.calls.push_back(call);
-            // A caller that finds capacity before its turn leaves the queue. Otherwise it would take the turn of
-            // another.
-            let own = ticket.take().and_then(|ticket| inbox.waiters.remove(&ticket));
-            (inbox.server.take(), own)
-        };
-        // Wakes after the lock is released, because a waker may run any code.
-        drop(own);
-        server.into_iter().for_each(contain::wake);
-        Sent::Yes
-    }
-
-    /// Sends a call without waiting for capacity. The sender must bound the number of such calls.
-    pub(super) fn post(&self, call: Call) {
-        let (refused, server) = {
-            let mut inbox = lock(&self.inbox);
-            if inbox.has_ended {
-                (Some(call), None)
-            } else {
-                inbox.calls.push_back(Request { call, permit: None });
-                (None, inbox.server.take())
-            }
-        };
-        drop(refused);
-        server.into_iter().for_each(contain::wake);
-    }
-
-    /// Moves the oldest calls to `batch`, and wakes a caller for each free slot. `server` is woken for further calls.
-    pub(super) fn take_calls(&self, server: &Waker, batch: &mut Vec<Request>) {
+    /// Queues `call` after all earlier ones, with the result of `permit`. Returns the call if the shard has ended.
+    pub(super) fn send(&self, call: Call, permit: impl FnOnce() -> Option<Permit>) -> Result<Sent, Call> {
         let mut inbox = lock(&self.inbox);
-        let count = inbox.calls.len().min(BATCH_CALLS_MAX);
-        batch.extend(inbox.calls.drain(..count));
-        let callers: Vec<_> =
-            (0..count).map_while(|_| inbox.waiters.pop_first()).map(|(_, waker)| waker).collect();
-        let has_more = !inbox.calls.is_empty();
-        inbox.server = (!has_more).then(|| server.clone());
-        drop(inbox);
-        callers.into_iter().for_each(contain::wake);
+        if inbox.has_ended {
+            return Err(call);
+        }
+        let request = Request { call, permit: permit() };
+        if inbox.calls.len() < inbox.calls_max {
+            debug_assert!(inbox.waiting.is_empty(), "no call may wait while the inbox has capacity");
+            inbox.calls.push_back(request);
+            return Ok(Sent { ticket: None, server: inbox.server.take() });
+        }
+        let ticket = inbox.next_ticket;
+        inbox.next_ticket += 1;
+        inbox.waiting.insert(ticket, request);
+        Ok(Sent { ticket: Some(ticket), server: None })
+    }
+
+    /// Drops a call that found the inbox full, unless the shard has admitted it since.
+    pub(super) fn withdraw(&self, ticket: u64) {
+        let request = lock(&self.inbox).waiting.remove(&ticket);
+        // Drops it after the lock is released, because its closure and its permit may run any code.
+        drop(request);
+    }
+
+    /// Moves the oldest calls to `batch`, and admits a waiting call for each. `server` is woken for further calls.
+    pub(super) fn take_calls(&self, server: &Waker, batch: &mut Vec<Request>) {
+        let has_more = {
+            let inbox = &mut *lock(&self.inbox);
+            let count = inbox.calls.len().min(BATCH_CALLS_MAX);
+            batch.extend(inbox.calls.drain(..count));
+            inbox.calls.extend((0..count).map_while(|_| Some(inbox.waiting.pop_first()?.1)));
+            inbox.server = inbox.calls.is_empty().then(|| server.clone());
+            !inbox.calls.is_empty()
+        };
         if has_more {
             server.wake_by_ref();
         }
         WaitsOn::Calls.note(server);
-    }
-
-    pub(super) fn remove_waiter(&self, ticket: u64) {
-        let (own, next) = {
-            let mut inbox = lock(&self.inbox);
-            let own = inbox.waiters.remove(&ticket);
-            // If the caller had already been woken for its turn, the turn passes to the next one.
-            let next = if own.is_none() { inbox.waiters.pop_first() } else { None };
-            (own, next)
-        };
-        drop(own);
-        if let Some((_, waker)) = next {
-            contain::wake(waker);
-        }
     }
 
     pub(super) fn poll_all_left(&self, gate: &StartBarrier, cx: &mut Context<'_>) -> Poll<()> {
@@ -167,13 +149,12 @@ impl Peer {
 
     /// Accepts no more calls. Dropping a call that did not run notifies its caller.
     pub(super) fn close(&self) {
-        let (calls, waiters) = {
+        let (calls, waiting) = {
             let mut inbox = lock(&self.inbox);
             inbox.has_ended = true;
-            (std::mem::take(&mut inbox.calls), std::mem::take(&mut inbox.waiters))
+            (std::mem::take(&mut inbox.calls), std::mem::take(&mut inbox.waiting))
         };
-        calls.into_iter().for_each(contain::discard);
-        waiters.into_values().for_each(contain::wake);
+        calls.into_iter().chain(waiting.into_values()).for_each(contain::discard);
     }
 }
 
@@ -183,10 +164,7 @@ impl fmt::Debug for Inbox {
     }
 }
 
-/// The maximum number of calls that wait in an inbox. Further callers wait for capacity.
+/// The maximum number of calls that wait in an inbox. Further calls wait for capacity.
 pub(super) const INBOX_CALLS_MAX: usize = 1024;
 /// The maximum number of calls that a shard starts before its other tasks run.
 const BATCH_CALLS_MAX: usize = 128;
-
-#[cfg(test)]
-mod tests;

@@ -3,6 +3,15 @@
 //! A call travels to the other shard's inbox as a closure, and its result comes back as a value. Inboxes are bounded:
 //! if one is full, the caller waits for capacity. As with any bounded queues, calls that wait for each other in a
 //! circle can deadlock. Calls that form no cycle cannot.
+//!
+//! Wherever a call or a message waits, its position is fixed, so that a later one cannot overtake it:
+//!
+//! | It waits for | Where | Its position is fixed because |
+//! |---|---|---|
+//! | a permit of its service group | the group's queue | the queue holds the call, and an ended call sends the next one |
+//! | capacity in the inbox | the inbox's second queue | the queue holds the call, and the shard admits it |
+//! | its start | the inbox, then the run queue | both are FIFO queues |
+//! | capacity in a shard channel or a mesh | its future | `send` borrows the only sender exclusively |
 
 pub(crate) mod call;
 pub(crate) mod channel;
@@ -29,7 +38,7 @@ use crate::runtime::{Runtime, RuntimeBuilder};
 use crate::shard::ShardCore;
 use crate::shard::task_list::TaskList;
 use crate::shards::call::RemoteCall;
-use crate::shards::inbox::{INBOX_CALLS_MAX, Peer, Request};
+use crate::shards::inbox::{INBOX_CALLS_MAX, Peer, Request, Sent};
 use crate::shards::service_group::ServiceGroup;
 use crate::shards::sharded::ShardPtr;
 use crate::shards::start_and_end::{FailureGuard, LeaveGuard, StartBarrier, StartGuard, report_end};
@@ -344,6 +353,10 @@ impl Caller {
     /// later, when there is capacity. If the `RemoteCall` is dropped before, nothing is sent. If it is dropped later,
     /// the task continues, and its output is dropped.
     ///
+    /// The calls from one thread to one shard start in the order of their first polls, so they can be pipelined. A call
+    /// that waits for capacity keeps its position, and needs no further poll. Each call is a task, so a later call can
+    /// run as soon as an earlier one awaits.
+    ///
     /// # Errors
     ///
     /// [`CallError`](crate::CallError) if there is no such shard, if the shard has ended, or if `call` or its future panicked.
@@ -358,6 +371,8 @@ impl Caller {
 
     /// Like [`Self::submit_to`], but the call counts toward the limit of `group`. If that limit is reached on shard
     /// `target`, the call waits before it is sent.
+    ///
+    /// The calls of one group start in the order of their first polls. They have no order with other calls.
     pub fn submit_in<C, Fut, T>(&self, group: &ServiceGroup, target: usize, call: C) -> RemoteCall<T>
     where
         C: FnOnce() -> Fut + Send + 'static,
@@ -399,12 +414,14 @@ impl Caller {
         RemoteCall::new(Arc::clone(&self.peers), target, call)
     }
 
-    /// Runs `call` in a task of a shard, without waiting for capacity. Does nothing if the shard has ended.
+    /// Runs `call` in a task of a shard, after the earlier calls without a group. Does nothing if the shard has ended.
+    /// No caller waits for it, so the sender must bound the number of such calls.
     pub(crate) fn post(&self, target: usize, call: impl FnOnce(&ShardCore) + Send + 'static) {
-        self.peers[target].post(Box::new(move |shard: &Shard| {
+        let call = Box::new(move |shard: &Shard| {
             let core = Rc::clone(&shard.core);
             drop(shard.core.spawn_here("call", async move { call(&core) }));
-        }));
+        });
+        self.peers[target].send(call, || None).ok().and_then(Sent::wake_shard);
     }
 }
 

@@ -1,13 +1,15 @@
 //! Limits how many calls of a service are in flight on a shard.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Poll, Waker};
+use std::sync::{Arc, Mutex};
 
+use super::inbox::{Call, Sent};
+use super::{Peers, lock};
 use crate::base::contain;
 
-/// Limits how many calls to one service are in flight on each shard. Further callers wait in FIFO order.
+/// Limits how many calls to one service are in flight on each shard. Further calls wait, and start in the order of
+/// their first polls. They do not delay the calls of another group, or those without a group.
 ///
 /// A call counts from the time it is sent until its output is available. Give each service its own group, and let
 /// services call each other in one direction only. Then services cannot deadlock while they wait for permits of each
@@ -25,27 +27,20 @@ struct Group {
     limiters: Vec<Mutex<Limiter>>,
 }
 
-#[derive(Debug)]
+/// A call passes from here to the inbox under this lock, so that no later call of the group can overtake it.
 struct Limiter {
     free: usize,
-    /// The waiting callers by ticket. Tickets are issued in order.
-    waiting: BTreeMap<u64, Waker>,
-    /// Tickets of callers that were granted a permit, but have not been polled since.
-    granted: BTreeSet<u64>,
+    /// The calls that wait for a permit, by ticket. Tickets are issued in order. Empty unless `free` is 0.
+    waiting: BTreeMap<u64, (Arc<Peers>, Call)>,
+    /// The inbox's ticket for each call that has a permit and found the inbox full, until its future is dropped.
+    inbox_tickets: BTreeMap<u64, u64>,
     next_ticket: u64,
 }
 
-/// A permit for one call on one shard. Dropping it passes it to the next caller.
-pub(crate) struct Permit {
+/// A permit for one call on one shard. Dropping it passes it to the next call.
+pub(super) struct Permit {
     group: ServiceGroup,
     target: usize,
-}
-
-/// A caller that waits for a permit.
-pub(crate) struct Acquire {
-    group: ServiceGroup,
-    target: usize,
-    ticket: Option<u64>,
 }
 
 impl ServiceGroup {
@@ -53,7 +48,7 @@ impl ServiceGroup {
         let limiter = || Limiter {
             free: calls_max.max(1),
             waiting: BTreeMap::new(),
-            granted: BTreeSet::new(),
+            inbox_tickets: BTreeMap::new(),
             next_ticket: 0,
         };
         let limiters = (0..shards).map(|_| Mutex::new(limiter())).collect();
@@ -78,70 +73,67 @@ impl ServiceGroup {
         (self.0.calls_max - limiter.free, limiter.waiting.len())
     }
 
-    /// Returns `None` if there is no such shard.
-    pub(crate) fn acquire(&self, target: usize) -> Option<Acquire> {
-        (target < self.0.limiters.len()).then(|| Acquire { group: self.clone(), target, ticket: None })
+    pub(super) fn has_shard(&self, target: usize) -> bool {
+        target < self.0.limiters.len()
     }
 
-    fn limiter(&self, target: usize) -> MutexGuard<'_, Limiter> {
-        lock(&self.0.limiters[target])
-    }
-
-    /// Grants a permit to the first waiting caller. If none waits, the permit becomes free.
-    fn release(&self, target: usize) {
-        let waker = {
-            let mut limiter = self.limiter(target);
-            let first = limiter.waiting.pop_first();
-            match &first {
-                Some((ticket, _)) => _ = limiter.granted.insert(*ticket),
-                None => limiter.free += 1,
-            }
-            first.map(|(_, waker)| waker)
-        };
-        // Wakes after the lock is released, because a waker may run any code.
-        waker.into_iter().for_each(contain::wake);
-    }
-}
-
-impl Acquire {
-    /// Returns a permit after all earlier callers were served.
-    pub(crate) fn poll(&mut self, waker: &Waker) -> Poll<Permit> {
-        let waker = waker.clone();
-        let before = {
-            let mut limiter = self.group.limiter(self.target);
-            let has_permit = if let Some(ticket) = self.ticket {
-                limiter.granted.remove(&ticket)
-            } else {
-                let is_free = limiter.free > 0 && limiter.waiting.is_empty();
-                limiter.free -= usize::from(is_free);
-                is_free
-            };
-            if has_permit {
-                self.ticket = None;
-                drop(limiter);
-                return Poll::Ready(Permit { group: self.group.clone(), target: self.target });
-            }
-            let ticket = self.ticket.unwrap_or(limiter.next_ticket);
-            limiter.next_ticket = limiter.next_ticket.max(ticket + 1);
-            self.ticket = Some(ticket);
-            limiter.waiting.insert(ticket, waker)
-        };
-        drop(before);
-        Poll::Pending
-    }
-}
-
-impl Drop for Acquire {
-    fn drop(&mut self) {
-        let Some(ticket) = self.ticket else { return };
-        let (waker, was_granted) = {
-            let mut limiter = self.group.limiter(self.target);
-            (limiter.waiting.remove(&ticket), limiter.granted.remove(&ticket))
-        };
-        drop(waker);
-        if was_granted {
-            self.group.release(self.target);
+    /// Sends `call` as soon as it has a permit. If the call has to wait, returns the ticket that withdraws it.
+    pub(super) fn send(&self, peers: &Arc<Peers>, target: usize, call: Call) -> Option<u64> {
+        let mut limiter = lock(&self.0.limiters[target]);
+        let ticket = limiter.next_ticket;
+        limiter.next_ticket += 1;
+        if limiter.free == 0 {
+            limiter.waiting.insert(ticket, (Arc::clone(peers), call));
+            return Some(ticket);
         }
+        let sent = self.pass_on(&mut limiter, peers, target, ticket, call);
+        drop(limiter);
+        sent.ok().and_then(Sent::wake_shard).map(|_| ticket)
+    }
+
+    /// Drops a call that still waits for a permit. If it has waited for the inbox instead, returns its ticket there.
+    pub(super) fn withdraw(&self, target: usize, ticket: u64) -> Option<u64> {
+        let (call, inbox_ticket) = {
+            let mut limiter = lock(&self.0.limiters[target]);
+            (limiter.waiting.remove(&ticket), limiter.inbox_tickets.remove(&ticket))
+        };
+        // Drops it after the lock is released, because its closure may run any code.
+        drop(call);
+        inbox_ticket
+    }
+
+    /// Gives a free permit to `call`, and queues it in the inbox. Returns the call if its shard has ended.
+    fn pass_on(
+        &self,
+        limiter: &mut Limiter,
+        peers: &Peers,
+        target: usize,
+        ticket: u64,
+        call: Call,
+    ) -> Result<Sent, Call> {
+        let sent = peers[target].send(call, || Some(Permit { group: self.clone(), target }))?;
+        limiter.free -= 1;
+        limiter.inbox_tickets.extend(sent.ticket.map(|inbox_ticket| (ticket, inbox_ticket)));
+        Ok(sent)
+    }
+
+    /// Sends the first waiting call. If none waits, the permit becomes free.
+    fn release(&self, target: usize) {
+        let (mut sent, mut refused) = (None, Vec::new());
+        let mut limiter = lock(&self.0.limiters[target]);
+        limiter.free += 1;
+        while sent.is_none()
+            && let Some((ticket, (peers, call))) = limiter.waiting.pop_first()
+        {
+            match self.pass_on(&mut limiter, &peers, target, ticket, call) {
+                Ok(accepted) => sent = Some(accepted),
+                Err(call) => refused.push(call),
+            }
+        }
+        drop(limiter);
+        sent.and_then(Sent::wake_shard);
+        // The drop of a call reports the end of the shard to its caller.
+        refused.into_iter().for_each(contain::discard);
     }
 }
 
@@ -158,8 +150,4 @@ impl fmt::Debug for ServiceGroup {
             .field("calls_max", &self.0.calls_max)
             .finish_non_exhaustive()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

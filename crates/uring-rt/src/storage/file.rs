@@ -31,7 +31,8 @@ use crate::storage::close::{PendingClose, close_dropped};
 use crate::storage::pending_writes::{WriteEpoch, Writes};
 use crate::storage::shared_read_index::SharedReads;
 use crate::sys::{
-    AT_ONCE_BYTES_MAX, Completion, CompletionHandler, DmaBuffer, RingId, Stat, Submission, Tag, read_at_once,
+    AT_ONCE_BYTES_MAX, Completion, CompletionHandler, Descriptor, DmaBuffer, RingId, Stat, Submission, Tag,
+    read_at_once,
 };
 
 /// An open file.
@@ -49,10 +50,9 @@ pub struct UringFile {
 struct State {
     core: Rc<ShardCore>,
     /// `None` once a handle closed the file.
-    fd: RefCell<Option<Arc<OwnedFd>>>,
-    /// The descriptor of a file that is being closed. It stays open until no operation is in flight, because the rings
-    /// look it up by its number when an operation starts.
-    closing: RefCell<Option<Arc<OwnedFd>>>,
+    fd: RefCell<Option<Descriptor>>,
+    /// The descriptor of a file that is being closed, until no operation is in flight.
+    closing: RefCell<Option<Descriptor>>,
     options: OpenOptions,
     alignment: Cell<Alignment>,
     /// Set if the file is open for direct I/O.
@@ -131,7 +131,7 @@ impl UringFile {
     pub(super) async fn new(core: Rc<ShardCore>, fd: Arc<OwnedFd>, options: OpenOptions) -> io::Result<Self> {
         let state = Rc::new(State {
             core,
-            fd: RefCell::new(Some(fd)),
+            fd: RefCell::new(Some(Descriptor::shared(fd))),
             closing: RefCell::default(),
             options,
             alignment: Cell::new(Alignment::NONE),
@@ -165,7 +165,7 @@ impl UringFile {
         state.block_bytes.set(stat.block_bytes().max(1));
         let device = Devices::of(&state.core, stat.device()).await;
         assert!(state.device.set(device).is_ok(), "the device of a file must be set only once");
-        state.core.driver.borrow_mut().register_file(&state.fd()?);
+        state.core.driver.borrow_mut().register_file(&*state.fd()?);
         Ok(Self { state, class: None })
     }
 
@@ -193,19 +193,15 @@ impl UringFile {
         assert!(range.start <= range.end, "range {range:?} ends before it starts");
         let state = Rc::clone(&self.state);
         async move {
-            let fd = charge_error(state.writable_fd()).await?;
+            state.check_writable().await?;
             if range.is_empty() {
                 budget::charge().await;
 
                 return Ok(());
             }
             state.writes.wait_for_earlier().await;
-            state
-                .start_write(Submission::deallocate(&fd, range), None)
-                .await
-                .result()
-                .map(|_| ())
-                .map_err(quota_as_storage_full)
+            let prepared = Submission::deallocate(&*state.writable_fd()?, range);
+            state.start_write(prepared, None).await.result().map(|_| ()).map_err(quota_as_storage_full)
         }
     }
 
@@ -248,7 +244,7 @@ impl UringFile {
 
     /// Returns the descriptor, which stays open until the returned handle is dropped.
     pub(super) fn fd(&self) -> io::Result<Arc<OwnedFd>> {
-        self.state.fd()
+        Ok(self.state.fd()?.for_thread())
     }
 
     /// Changes the file on a thread, and returns the offset at which the change ends, as `job` does. Later syncs wait
@@ -258,7 +254,7 @@ impl UringFile {
         job: impl FnOnce(&OwnedFd) -> io::Result<u64> + Send + 'static,
     ) -> io::Result<u64> {
         let state = Rc::clone(&self.state);
-        let fd = charge_error(state.writable_fd()).await?;
+        let fd = charge_error(state.writable_fd().map(|fd| fd.for_thread())).await?;
         let set = state.writes.begin();
         state.op_started();
         let watch = Rc::new(());
@@ -298,24 +294,25 @@ impl UringFile {
 }
 
 impl State {
-    fn fd(&self) -> io::Result<Arc<OwnedFd>> {
-        Ok(Arc::clone(&*self.open_fd()?))
-    }
-
-    /// Like [`Self::fd`], without raising the reference count. The result must not be held across an await.
+    /// The result must not be held across an await, because another handle may close the file meanwhile.
     #[inline]
-    fn open_fd(&self) -> io::Result<Ref<'_, Arc<OwnedFd>>> {
+    fn fd(&self) -> io::Result<Ref<'_, Descriptor>> {
         let message = "the file is closed: `close` was called on one of its handles";
         Ref::filter_map(self.fd.borrow(), Option::as_ref)
             .map_err(|_| io::Error::new(ErrorKind::InvalidInput, message))
     }
 
-    fn writable_fd(&self) -> io::Result<Arc<OwnedFd>> {
+    fn writable_fd(&self) -> io::Result<Ref<'_, Descriptor>> {
         if self.options.access() == Access::Read {
             let message = "the file was opened read-only: open it with `OpenOptions::read_write`";
             return Err(io::Error::new(ErrorKind::PermissionDenied, message));
         }
         self.fd()
+    }
+
+    async fn check_writable(&self) -> io::Result<()> {
+        let checked = self.writable_fd().map(drop);
+        charge_error(checked).await
     }
 
     /// Reads from the page cache, if the file is not direct and all bytes are there.
@@ -326,7 +323,7 @@ impl State {
             return None;
         }
         let fd = self.fd.borrow();
-        let read = read_at_once(&**fd.as_ref()?, buf, offset);
+        let read = read_at_once(fd.as_ref()?, buf, offset);
         if read.is_some() {
             self.cache_backoff.skipped_last.set(0);
             Counters::count(&self.core.counters.direct_calls, 1);
@@ -363,16 +360,18 @@ impl State {
 
     /// Returns the file's current metadata.
     async fn stat(self: &Rc<Self>) -> io::Result<Box<Stat>> {
-        let prepared = Submission::statx(&self.fd()?, CString::default());
+        let prepared = Submission::statx(&*self.fd()?, CString::default());
         let (result, (stat, _)) = self.start(prepared, TAG_OTHER).await.take::<(Box<Stat>, CString)>();
         result.map(|_| stat)
     }
 
-    /// Lets the rings release the file, which they hold open if it is direct.
-    fn forget(&self, fd: Option<&Arc<OwnedFd>>) {
-        if let Some(fd) = fd.filter(|_| self.device.get().is_some()) {
-            self.core.driver.borrow_mut().unregister_file(fd);
+    /// Lets the rings release the file, which they hold open if it is direct. Returns the descriptor, unless a thread
+    /// still uses it. That thread then closes it.
+    fn release(&self, fd: Descriptor) -> Option<OwnedFd> {
+        if self.device.get().is_some() {
+            self.core.driver.borrow_mut().unregister_file(&fd);
         }
+        fd.into_owned()
     }
 
     /// Spends budget if each sync fails immediately.
@@ -528,9 +527,9 @@ impl File for UringFile {
             }
             let checked = state.check_offset(&buf, len, offset).and_then(|()| state.check_capacity());
             let outcome = 'unsent: {
-                let op = match checked.and_then(|()| state.open_fd()) {
+                let op = match checked.and_then(|()| state.fd()) {
                     Ok(_) if len == 0 => break 'unsent Ok(0),
-                    Ok(fd) => state.start_transfer(Submission::read(&*fd, buf, offset), TAG_OTHER, class),
+                    Ok(fd) => state.start_transfer(Submission::read(&fd, buf, offset), TAG_OTHER, class),
                     Err(error) => break 'unsent Err(error),
                 };
                 return op.await.into_filled();
@@ -545,23 +544,20 @@ impl File for UringFile {
         async move {
             let len = buf.bytes_init();
             let checked = state.check_offset(&buf, len, offset).and_then(|()| state.check_capacity());
-            let fd = match checked.and_then(|()| state.writable_fd()) {
-                Ok(fd) => fd,
-                Err(error) => return (charge_error(Err(error)).await, buf),
+            let outcome = 'unsent: {
+                let op = match checked.and_then(|()| state.writable_fd()) {
+                    Ok(_) if len == 0 => break 'unsent Ok(0),
+                    Ok(fd) => state.start_write(Submission::write(&fd, buf, offset), class),
+                    Err(error) => break 'unsent Err(error),
+                };
+                let (count, buf) = op.await.into_sent();
+                if let Ok(count) = count {
+                    state.note_length(offset.saturating_add(count as u64));
+                }
+                return (count.map_err(quota_as_storage_full), buf);
             };
-            if len == 0 {
-                drop(fd);
-                budget::charge().await;
-                return (Ok(0), buf);
-            }
-            let prepared = Submission::write(&fd, buf, offset);
-            // The file stays open until the write has ended. This copy would keep it open until the next poll.
-            drop(fd);
-            let (count, buf) = state.start_write(prepared, class).await.into_sent();
-            if let Ok(count) = count {
-                state.note_length(offset.saturating_add(count as u64));
-            }
-            (count.map_err(quota_as_storage_full), buf)
+            budget::charge().await;
+            (outcome, buf)
         }
     }
 
@@ -579,13 +575,13 @@ impl File for UringFile {
         let file = self.clone();
         async move {
             let state = &file.state;
-            let fd = charge_error(state.writable_fd()).await?;
+            state.check_writable().await?;
             if length == 0 {
                 budget::charge().await;
 
                 return Ok(());
             }
-            let prepared = Submission::fallocate(&fd, length);
+            let prepared = Submission::fallocate(&*state.writable_fd()?, length);
             match state.start_write(prepared, None).await.result() {
                 // A seccomp filter may deny the call. If the file is immutable, the zeros are refused, too.
                 Err(error)
@@ -609,12 +605,12 @@ impl File for UringFile {
         let file = self.clone();
         async move {
             let state = &file.state;
-            let fd = charge_error(state.writable_fd()).await?;
+            state.check_writable().await?;
             // From now on no write relies on the length beyond the truncation.
             state.length_known.set(state.length_known.get().min(length));
             state.writes.wait_for_earlier().await;
             if state.core.driver.borrow().can_truncate() {
-                let prepared = Submission::truncate(&fd, length);
+                let prepared = Submission::truncate(&*state.writable_fd()?, length);
                 return state
                     .start_write(prepared, None)
                     .await
@@ -622,7 +618,6 @@ impl File for UringFile {
                     .map(|_| ())
                     .map_err(quota_as_storage_full);
             }
-            drop(fd);
             // Returns 0 as the end of the change, so that the known length does not grow.
             file.write_on_thread(move |fd| Ok(rustix::fs::ftruncate(fd, length).map(|()| 0)?))
                 .await
@@ -636,7 +631,8 @@ impl File for UringFile {
     }
 
     /// Closes the file as the trait describes. From then on calls of other handles fail with
-    /// [`InvalidInput`](io::ErrorKind::InvalidInput).
+    /// [`InvalidInput`](io::ErrorKind::InvalidInput). So does a sync, [`set_len`](File::set_len) or
+    /// [`deallocate`](Self::deallocate) that still waits for earlier writes.
     async fn close(self) -> io::Result<()> {
         let state = self.state;
         if let Some(fd) = state.fd.take() {
@@ -646,10 +642,7 @@ impl File for UringFile {
             budget::charge().await;
         }
         WaitsOn::EarlierWrites.during(state.waiters.until_true(|| state.in_flight.get() == 0)).await;
-        let fd = state.closing.take();
-        state.forget(fd.as_ref());
-        // A thread may still use the descriptor to truncate the file. The last owner closes it.
-        let closed = match fd.and_then(Arc::into_inner) {
+        let closed = match state.closing.take().and_then(|fd| state.release(fd)) {
             Some(fd) => PendingClose::start(&state.core, fd).ended().await,
             None => Ok(()),
         };
@@ -675,10 +668,11 @@ impl File for UringFile {
         async move {
             let state = &file.state;
             let len = buf.bytes_init();
-            let fd = match state.check_offset(&buf, len, offset).and_then(|()| state.writable_fd()) {
-                Ok(fd) => fd,
-                Err(error) => return (charge_error(Err(error)).await, buf),
-            };
+            if let Err(error) =
+                state.check_offset(&buf, len, offset).and_then(|()| state.writable_fd().map(drop))
+            {
+                return (charge_error(Err(error)).await, buf);
+            }
             state.charge_if_unusable().await;
             let failure = state.writes.take_error().err().or_else(|| state.syncs.failure());
             if let Some(error) = failure {
@@ -693,10 +687,14 @@ impl File for UringFile {
                 return file.write_all_then_sync(buf, offset).await;
             };
             let after = state.syncs.begun.get();
-            let write = Submission::write(&fd, buf, offset);
-            let (write, sync) =
-                (charge.into_iter().fold(write, Submission::charged), Submission::fdatasync(&fd));
-            let op = state.start_linked(write, sync);
+            let op = match state.fd() {
+                Ok(fd) => {
+                    let write =
+                        charge.into_iter().fold(Submission::write(&fd, buf, offset), Submission::charged);
+                    state.start_linked(write, Submission::fdatasync(&fd))
+                }
+                Err(error) => return (Err(error), buf),
+            };
             let (count, buf) = op.await.into_sent();
             match count {
                 Ok(count) if count == len => (state.synced(Extent::Data, after).await, buf),
@@ -715,7 +713,7 @@ impl File for UringFile {
     }
 
     fn link_count(&self) -> Option<u64> {
-        super::close::links_and_device(&**self.state.open_fd().ok()?).map(|(links, _)| links)
+        super::close::links_and_device(&*self.state.fd().ok()?).map(|(links, _)| links)
     }
 }
 
@@ -729,11 +727,10 @@ impl UringFile {
 }
 
 impl Drop for State {
-    /// Closes the file with its last handle. If a thread still uses the descriptor, that thread closes it.
+    /// Closes the file with its last handle.
     fn drop(&mut self) {
         let fd = self.fd.take().or_else(|| self.closing.take());
-        self.forget(fd.as_ref());
-        if let Some(fd) = fd.and_then(Arc::into_inner) {
+        if let Some(fd) = fd.and_then(|fd| self.release(fd)) {
             close_dropped(&self.core, fd);
         }
     }

@@ -16,7 +16,7 @@ use std::ffi::{CString, OsString};
 use std::fmt;
 use std::future::Future;
 use std::io::{self, ErrorKind};
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
 use std::rc::Rc;
@@ -39,7 +39,7 @@ use crate::base::budget::{self, charge_error};
 use crate::operations::OpFuture;
 use crate::shard::ShardCore;
 use crate::sys::{
-    Completion, CompletionHandler, DmaBuffer, OnDrop, RingId, Stat, Submission, TAG_IGNORED, own,
+    Completion, CompletionHandler, Descriptor, DmaBuffer, OnDrop, RingId, Stat, Submission, TAG_IGNORED, own,
 };
 
 /// The storage provider of one shard: files and directories below a root directory. All paths are relative to the root.
@@ -79,11 +79,8 @@ use crate::sys::{
 #[derive(Clone)]
 pub struct UringStorage {
     core: Rc<ShardCore>,
-    root: Rc<Root>,
+    root: Rc<Descriptor>,
 }
-
-/// The root directory, which owns the operations that are relative to it.
-struct Root(Arc<OwnedFd>);
 
 /// An exclusive lock on a file, from [`StorageProvider::lock`]. Dropping this value releases the lock.
 #[derive(Debug)]
@@ -100,7 +97,7 @@ impl UringStorage {
             let root = root.to_string_lossy();
             io::Error::new(error.kind(), format!("cannot open the storage root {root:?}: {error}"))
         })?;
-        Ok(Self { core, root: Rc::new(Root(Arc::new(fd))) })
+        Ok(Self { core, root: Rc::new(Descriptor::shared(Arc::new(fd))) })
     }
 
     /// Creates a hard link: the file at `from` also gets the path `to`. The new name is durable after
@@ -114,7 +111,7 @@ impl UringStorage {
         async move {
             storage
                 .operate(Submission::link_at(
-                    &*storage.root,
+                    &storage.root,
                     charge_error(from).await?,
                     charge_error(to).await?,
                 ))
@@ -183,7 +180,7 @@ impl UringStorage {
         let (storage, path) = (self.clone(), c_path(path));
         async move {
             storage
-                .operate(Submission::remove_dir_at(&*storage.root, charge_error(path).await?))
+                .operate(Submission::remove_dir_at(&storage.root, charge_error(path).await?))
                 .await
                 .map(|_| ())
         }
@@ -193,19 +190,16 @@ impl UringStorage {
         &self.core
     }
 
-    /// Starts an operation that is relative to the root.
+    /// Performs an operation that has no owner.
     async fn operate(&self, prepared: Submission) -> io::Result<u32> {
-        let owner = Rc::clone(&self.root) as Rc<dyn CompletionHandler>;
-        OpFuture::start(&self.core, RingId::Main, prepared, Some(owner), TAG_IGNORED, OnDrop::Leave)
-            .await
-            .result()
+        OpFuture::start(&self.core, RingId::Main, prepared, None, TAG_IGNORED, OnDrop::Leave).await.result()
     }
 
     /// Like [`Self::operate`], for operations that return a descriptor.
     async fn open_at(&self, path: CString, flags: OFlags, mode: u32) -> io::Result<OwnedFd> {
         let flags = i32::try_from(flags.bits()).expect("the open flags must fit an i32");
-        let prepared = Submission::open_at(&*self.root, path, flags, mode);
-        let owner = Rc::new(PendingOpen(Rc::clone(&self.root))) as Rc<dyn CompletionHandler>;
+        let prepared = Submission::open_at(&self.root, path, flags, mode);
+        let owner = Rc::new(PendingOpen) as Rc<dyn CompletionHandler>;
         let op = OpFuture::start(&self.core, RingId::Main, prepared, Some(owner), TAG_IGNORED, OnDrop::Leave);
         op.await.result().map(own)
     }
@@ -243,9 +237,8 @@ impl UringStorage {
     }
 
     async fn stat(&self, path: CString) -> io::Result<Box<Stat>> {
-        let prepared = Submission::statx(&*self.root, path);
-        let owner = Rc::clone(&self.root) as Rc<dyn CompletionHandler>;
-        let op = OpFuture::start(&self.core, RingId::Main, prepared, Some(owner), TAG_IGNORED, OnDrop::Leave);
+        let prepared = Submission::statx(&self.root, path);
+        let op = OpFuture::start(&self.core, RingId::Main, prepared, None, TAG_IGNORED, OnDrop::Leave);
         let (result, (stat, _)) = op.await.take::<(Box<Stat>, CString)>();
         result.map(|_| stat)
     }
@@ -255,7 +248,7 @@ impl UringStorage {
         &self,
         job: impl FnOnce(&OwnedFd) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        let root = Arc::clone(&self.root.0);
+        let root = self.root.for_thread();
         self.core.pool.run(move || job(&root)).await?
     }
 }
@@ -287,7 +280,7 @@ impl StorageProvider for UringStorage {
             let dirs: Vec<&Path> = path.ancestors().filter(|dir| !dir.as_os_str().is_empty()).collect();
             for dir in dirs.into_iter().rev() {
                 let made =
-                    storage.operate(Submission::mk_dir_at(&*storage.root, c_path(dir)?, NEW_DIR_MODE)).await;
+                    storage.operate(Submission::mk_dir_at(&storage.root, c_path(dir)?, NEW_DIR_MODE)).await;
                 match made {
                     Err(error) if error.kind() == ErrorKind::AlreadyExists => {
                         let stat = storage.stat(c_path(dir)?).await?;
@@ -307,7 +300,7 @@ impl StorageProvider for UringStorage {
         async move {
             storage
                 .operate(Submission::rename_at(
-                    &*storage.root,
+                    &storage.root,
                     charge_error(from).await?,
                     charge_error(to).await?,
                 ))
@@ -319,10 +312,7 @@ impl StorageProvider for UringStorage {
     fn remove(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         let (storage, path) = (self.clone(), c_path(path));
         async move {
-            storage
-                .operate(Submission::unlink_at(&*storage.root, charge_error(path).await?))
-                .await
-                .map(|_| ())
+            storage.operate(Submission::unlink_at(&storage.root, charge_error(path).await?)).await.map(|_| ())
         }
     }
 
@@ -348,11 +338,8 @@ impl StorageProvider for UringStorage {
         let (storage, path) = (self.clone(), c_path(path));
         async move {
             let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-            let dir = Rc::new(Root(Arc::new(storage.open_at(charge_error(path).await?, flags, 0).await?)));
-            let prepared = Submission::fsync(&*dir);
-            let op =
-                OpFuture::start(&storage.core, RingId::Main, prepared, Some(dir), TAG_IGNORED, OnDrop::Leave);
-            match op.await.result() {
+            let dir = Descriptor::new(storage.open_at(charge_error(path).await?, flags, 0).await?);
+            match storage.operate(Submission::fsync(&dir)).await {
                 // Some network and shared file systems cannot sync directories.
                 Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
                 outcome => outcome.map(drop),
@@ -414,20 +401,8 @@ impl fmt::Debug for UringStorage {
     }
 }
 
-impl AsRawFd for Root {
-    fn as_raw_fd(&self) -> RawFd {
-        self.0.as_raw_fd()
-    }
-}
-
-impl CompletionHandler for Root {
-    fn on_completion(self: Rc<Self>, _: Completion) {}
-}
-
 /// An open operation in flight.
-struct PendingOpen(
-    #[expect(dead_code, reason = "keeps the directory open until the operation ends")] Rc<Root>,
-);
+struct PendingOpen;
 
 impl CompletionHandler for PendingOpen {
     /// Closes the new descriptor if the future of the open was dropped.

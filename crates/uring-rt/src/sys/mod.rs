@@ -2,6 +2,7 @@
 //! through which other threads wake them.
 //!
 //! **Invariant:** the memory of an operation is freed after its last completion, or never: `Driver`.
+//! **Invariant:** the descriptor of an operation stays open until the kernel is done with its number: `Descriptor`.
 //! **Invariant:** a future is polled and dropped on the thread that spawned it: `TaskRef`, which is not `Send`.
 
 mod driver;
@@ -18,7 +19,7 @@ pub(crate) use crate::io_scheduler::device_budget::Budget;
 pub use driver::RingStats;
 pub(crate) use driver::{
     AwaitMode, Closed, Completion, CompletionHandler, Driver, DriverCounters, Effect, OnDrop, Outcome, Owned,
-    ProvidedBuffer, RingId, TAG_IGNORED, Tag, outcome,
+    Polled, ProvidedBuffer, RingId, TAG_IGNORED, Tag, outcome,
 };
 pub(crate) use fork::ForkMark;
 pub(crate) use memory::pages::HUGE_BYTES;
@@ -26,6 +27,7 @@ pub(crate) use memory::receive_buffers::Arena;
 pub use memory::registered_arena::DmaBuffer;
 pub(crate) use memory::registered_arena::{DmaArena, SpareBuffers};
 pub(crate) use nonblocking::{AT_ONCE_BYTES_MAX, Sink, read_at_once, send_at_once, unless_would_block};
+pub(crate) use ring::descriptor::Descriptor;
 pub(crate) use ring::handle::RingHandle;
 pub(crate) use ring::kernel::KernelRing;
 #[cfg(test)]

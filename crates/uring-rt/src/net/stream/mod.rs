@@ -28,7 +28,7 @@ use crate::base::budget;
 use crate::base::slots::Key;
 use crate::operations::OpFuture;
 use crate::shard::ShardCore;
-use crate::sys::{Address, Completion, CompletionHandler, OnDrop, Submission, TAG_IGNORED, Tag};
+use crate::sys::{Address, Completion, CompletionHandler, Descriptor, OnDrop, Submission, TAG_IGNORED, Tag};
 
 /// One end of a TCP connection.
 ///
@@ -42,7 +42,7 @@ pub struct UringStream {
 /// The state of a connection. Each idle one has it, so rarely used parts are allocated on first use.
 struct State {
     core: Rc<ShardCore>,
-    fd: RefCell<Option<OwnedFd>>,
+    fd: RefCell<Option<Descriptor>>,
     /// The number of `UringStream`s. Operations in flight also keep the state, but are not counted.
     handles: Cell<u32>,
     may_zero_copy: bool,
@@ -74,8 +74,8 @@ impl UringStream {
     pub(super) async fn connect(core: Rc<ShardCore>, address: SocketAddr) -> io::Result<Self> {
         let fd = socket(address, SocketType::STREAM)?;
         sockopt::set_tcp_nodelay(&fd, true)?;
-        let prepared = Submission::connect(&fd, Address::new(address));
         let stream = Self::new(Rc::clone(&core), fd);
+        let prepared = Submission::connect(&*stream.fd()?, Address::new(address));
         let owner = Rc::clone(stream.state()) as Rc<dyn CompletionHandler>;
         OpFuture::start(&core, core.ring_now(), prepared, Some(owner), TAG_IGNORED, OnDrop::Cancel)
             .await
@@ -84,7 +84,7 @@ impl UringStream {
     }
 
     /// The descriptor, until a handle closes the socket.
-    pub(super) fn fd(&self) -> io::Result<Ref<'_, OwnedFd>> {
+    pub(super) fn fd(&self) -> io::Result<Ref<'_, Descriptor>> {
         Ref::filter_map(self.state().fd.borrow(), Option::as_ref).map_err(|_| closed())
     }
 
@@ -98,7 +98,7 @@ impl State {
     fn new(core: Rc<ShardCore>, fd: OwnedFd, may_zero_copy: bool) -> Self {
         Self {
             core,
-            fd: RefCell::new(Some(fd)),
+            fd: RefCell::new(Some(Descriptor::new(fd))),
             handles: Cell::new(1),
             may_zero_copy,
             is_in_batch: Cell::default(),
@@ -126,7 +126,7 @@ impl State {
         started.map_err(|_| shut_down())
     }
 
-    /// Whether an operation needs the descriptor. The rings look it up by its number, which must not be reused earlier.
+    /// Whether an operation keeps the descriptor open.
     fn needs_fd(&self) -> bool {
         self.receiving.is_in_flight() || self.sends_need_fd()
     }

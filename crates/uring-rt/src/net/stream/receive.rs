@@ -290,7 +290,7 @@ impl State {
         if self.receiving.inbox.borrow().is_empty() {
             return;
         }
-        self.fd.borrow().iter().for_each(reset_on_close);
+        self.fd.borrow().as_deref().into_iter().for_each(reset_on_close);
         for chunk in self.receiving.inbox.take() {
             if let Bytes::Provided(buffer) = chunk.bytes {
                 self.core.driver.borrow_mut().give_back(buffer);

@@ -5,7 +5,6 @@
 
 use std::cell::{Cell, OnceCell};
 use std::io::{self, IoSlice};
-use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
@@ -19,7 +18,9 @@ use crate::base::budget;
 use crate::base::slots::Key;
 use crate::net::closed;
 use crate::operations::OpFuture;
-use crate::sys::{AT_ONCE_BYTES_MAX, Completion, CompletionHandler, OnDrop, Submission, send_at_once};
+use crate::sys::{
+    AT_ONCE_BYTES_MAX, Completion, CompletionHandler, Descriptor, OnDrop, Submission, send_at_once,
+};
 
 /// The sends that have to wait.
 #[derive(Default)]
@@ -35,7 +36,7 @@ pub(super) struct Sending {
     /// The peer has shut down its sending side. From then on, the kernel's ring ends every wait on the socket at once.
     is_half_closed: Cell<bool>,
     /// An epoll instance that is readable when a half-closed socket is writable.
-    writable: OnceCell<OwnedFd>,
+    writable: OnceCell<Descriptor>,
     pub(super) waiters: Waiters,
 }
 
@@ -105,7 +106,7 @@ impl State {
     async fn send<B: IoBuf>(
         self: &Rc<Self>,
         buf: B,
-        prepare: fn(&OwnedFd, B) -> Submission,
+        prepare: fn(&Descriptor, B) -> Submission,
     ) -> BufResult<usize, B> {
         self.until_sends(|| !self.is_send_in_flight() || self.fd.borrow().is_none()).await;
         if let Err(error) = self.check_no_gap() {
@@ -167,7 +168,7 @@ impl State {
         Poll::Pending
     }
 
-    fn wait_writable(&self, fd: &OwnedFd) -> io::Result<Submission> {
+    fn wait_writable(&self, fd: &Descriptor) -> io::Result<Submission> {
         if !self.sending().is_half_closed.get() {
             return Ok(Submission::poll(fd, libc::POLLOUT));
         }
@@ -176,7 +177,7 @@ impl State {
         }
         let writable = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         epoll::add(&writable, fd, epoll::EventData::new_u64(0), epoll::EventFlags::OUT)?;
-        Ok(Submission::poll(self.sending().writable.get_or_init(|| writable), libc::POLLIN))
+        Ok(Submission::poll(self.sending().writable.get_or_init(|| Descriptor::new(writable)), libc::POLLIN))
     }
 
     pub(super) fn became_writable(&self, events: i32) {

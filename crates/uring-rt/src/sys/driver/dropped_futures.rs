@@ -31,12 +31,12 @@ impl Driver {
             let Outcome { result, owned, .. } = self.take(key);
             return Some(release_effect(owner, tag, result, owned, tag != TAG_IGNORED));
         }
-        record.state = State::Detached;
+        let before = std::mem::replace(&mut record.state, State::Detached);
         self.counters.orphans += 1;
         if on_drop == OnDrop::Cancel {
             self.cancel(key);
         }
-        None
+        if let State::Awaited(waker) = before { waker.map(Effect::DropWaker) } else { None }
     }
 
     /// Requests the cancellation of an operation. It still has a last completion, which may be a success.

@@ -21,12 +21,12 @@ mod samples;
 pub(crate) mod split;
 mod turn;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::mem::ManuallyDrop;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, RawFd};
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 pub use self::counters::RingStats;
@@ -42,12 +42,12 @@ use crate::base::preempt_flags::{PreemptFlags, PreemptReason};
 use crate::base::slots::{Key, Slots};
 use crate::sys::memory::receive_buffers::Arena;
 use crate::sys::memory::registered_arena::DmaArena;
+use crate::sys::ring::descriptor::{Descriptor, KeptOpen};
 use crate::sys::ring::handle::RingHandle;
 use crate::sys::ring::message::USER_DATA_SILENT;
 use crate::sys::ring::sqe::{Opcode, Sqe, Submission};
 
-/// The owner of an operation, such as a socket or file. Keeps the descriptor open, and gets the results that no future
-/// awaits.
+/// The owner of an operation, such as a socket or file. Gets the results that no future awaits.
 pub(crate) trait CompletionHandler {
     /// Handles a completion of an operation that was started with `tag`.
     ///
@@ -129,6 +129,8 @@ pub(crate) struct Driver {
     deferred_batch: u64,
     /// Memory that is registered with all rings, including those created later.
     arena: Option<Rc<DmaArena>>,
+    /// The files that are registered with the rings, which find a file's slot by the number of its descriptor.
+    files: BTreeMap<RawFd, KeptOpen>,
     counters: DriverCounters,
     /// Counters of rings that were closed.
     counters_before: Vec<RingCounters>,
@@ -175,6 +177,14 @@ pub(crate) enum RingId {
     Poll,
 }
 
+/// The state of an awaited operation.
+pub(crate) enum Polled {
+    /// Its outcome can be [taken](Driver::take).
+    Ended,
+    /// It has the new waker. Drop the one that this has replaced without a borrow of the driver.
+    InFlight(Option<WakeTarget>),
+}
+
 /// Work that is left after reaping, to be done without a borrow of the driver.
 pub(crate) enum Effect {
     /// Wake the future of an operation that has ended.
@@ -183,6 +193,8 @@ pub(crate) enum Effect {
     Notify(Rc<dyn CompletionHandler>, Completion),
     /// Drop buffers that are not needed any more. Their drop may start operations.
     Drop(Owned),
+    /// Drop the waker of a dropped future. Its drop may run any code.
+    DropWaker(WakeTarget),
 }
 
 impl Driver {
@@ -213,6 +225,7 @@ impl Driver {
             deferred: Vec::new(),
             deferred_batch: 0,
             arena: None,
+            files: BTreeMap::new(),
             counters: DriverCounters::default(),
             counters_before: Vec::new(),
             samples: None,
@@ -301,7 +314,7 @@ impl Driver {
             AwaitMode::Awaited => State::Awaited(None),
             AwaitMode::Detached => State::Detached,
         };
-        let record = Record { owner, tag, ring, op, result_before: 0, payload, state };
+        let record = Record { owner, tag, ring, op, fd: prepared.fd, result_before: 0, payload, state };
         let key = self.records.insert(record);
         self.counters.started += 1;
         if let Some(samples) = &mut self.samples {
@@ -315,18 +328,14 @@ impl Driver {
         Ok((key, Sqe { user_data: key.to_bits(), is_linked: false, op }))
     }
 
-    /// Returns ready if an awaited operation has ended, and can be [taken](Self::take). Otherwise `cx` is woken when it
-    /// ends.
+    /// Returns whether an awaited operation has ended. If not, `cx` is woken when it ends.
     #[inline(always)]
-    pub(crate) fn poll_ended(&mut self, key: Key, cx: &Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_ended(&mut self, key: Key, cx: &Context<'_>) -> Polled {
         let record = self.records.get_mut(key).expect("an awaited operation must have a record");
         match &mut record.state {
-            State::Ended(_) => Poll::Ready(()),
-            State::Awaited(Some(waker)) if waker.will_wake(cx.waker()) => Poll::Pending,
-            State::Awaited(waker) => {
-                *waker = Some(WakeTarget::of(cx.waker()));
-                Poll::Pending
-            }
+            State::Ended(_) => Polled::Ended,
+            State::Awaited(Some(waker)) if waker.will_wake(cx.waker()) => Polled::InFlight(None),
+            State::Awaited(waker) => Polled::InFlight(waker.replace(WakeTarget::of(cx.waker()))),
             State::Detached | State::Part(..) => unreachable!("a detached operation must not be polled"),
         }
     }
@@ -411,8 +420,9 @@ impl Driver {
         Ok(how)
     }
 
-    /// Registers a file with the rings. Must be undone by [`Self::unregister_file`] before the file is closed.
-    pub(crate) fn register_file(&mut self, fd: &impl AsRawFd) {
+    /// Registers a file with the rings. It stays open until [`Self::unregister_file`].
+    pub(crate) fn register_file(&mut self, fd: &Descriptor) {
+        self.files.insert(fd.as_raw_fd(), fd.keep_open());
         // The latency ring does no reads or writes of files.
         for (number, state) in self.rings.iter_mut().enumerate() {
             if self.latency != Some(number) {
@@ -421,9 +431,11 @@ impl Driver {
         }
     }
 
-    /// Undoes [`Self::register_file`].
-    pub(crate) fn unregister_file(&mut self, fd: &impl AsRawFd) {
-        if self.phase != Phase::Leaked {
+    /// Undoes [`Self::register_file`]. If an operation still names the file, the file keeps its slots, because that
+    /// operation would hit the next file in them.
+    pub(crate) fn unregister_file(&mut self, fd: &Descriptor) {
+        debug_assert_eq!(fd.users(), 1, "the caller must wait for the operations of a file");
+        if fd.users() == 1 && self.files.remove(&fd.as_raw_fd()).is_some() && self.phase != Phase::Leaked {
             self.rings.iter_mut().for_each(|state| state.ring.unregister_file(fd.as_raw_fd()));
         }
     }

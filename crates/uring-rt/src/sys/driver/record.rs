@@ -9,6 +9,7 @@ use super::split::SplitTransfer;
 use super::{CompletionHandler, Outcome, Owned, RingId, Tag};
 use crate::base::slots::Key;
 use crate::io_scheduler::Charge;
+use crate::sys::ring::descriptor::KeptOpen;
 use crate::sys::ring::erased::Erased;
 use crate::sys::ring::sqe::Opcode;
 use crate::sys::task::WakeTarget;
@@ -19,13 +20,15 @@ pub(super) struct Record {
     pub(super) tag: Tag,
     pub(super) ring: RingId,
     pub(super) op: Opcode,
+    /// Released as soon as the kernel is done with the descriptor's number, so an idle future keeps no file open.
+    pub(super) fd: Option<KeptOpen>,
     /// The result of a zero-copy send that has not released its buffer yet.
     pub(super) result_before: i32,
     pub(super) payload: Option<Box<Payload>>,
     pub(super) state: State,
 }
 
-const _: () = assert!(size_of::<Record>() <= 88, "the size counts for each idle connection");
+const _: () = assert!(size_of::<Record>() <= 96, "the size counts for each idle connection");
 
 pub(super) enum State {
     Awaited(Option<WakeTarget>),

@@ -1,6 +1,6 @@
 //! Reads and writes that are split into parts, each of which is started separately.
 //!
-//! The whole operation owns the memory of its parts, and ends after the last of them.
+//! The whole operation owns the memory and the descriptor of its parts, and ends after the last of them.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -70,6 +70,7 @@ impl Driver {
             tag: TAG_IGNORED,
             ring,
             op,
+            fd: None,
             result_before: 0,
             payload: Some(payload),
             state: State::Part(whole, number),

@@ -195,6 +195,8 @@ impl Driver {
         if cqe.has_more() {
             if matches!(record.op, Opcode::SendZeroCopy { .. }) {
                 record.result_before = cqe.result;
+                // Only the buffer is still in use, for as long as the peer does not take the bytes.
+                record.fd = None;
             } else if let Some(samples) = &mut self.samples {
                 samples.end(key, &record.op);
             }
@@ -234,6 +236,7 @@ impl Driver {
     ) {
         let record =
             self.records.get_mut(key).expect("the caller must check that the operation has a record");
+        record.fd = None;
         if let Some(payload) = &mut record.payload {
             payload.charge = None;
         }

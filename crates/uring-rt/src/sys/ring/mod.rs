@@ -3,6 +3,7 @@
 //! There are three implementations: the kernel's io_uring, threads that make the same system calls, and a mock for
 //! tests. The mock completes operations as late, as partially and in as odd an order as a ring may.
 
+pub(crate) mod descriptor;
 pub(crate) mod erased;
 pub(crate) mod handle;
 mod job_queue;

@@ -1,16 +1,17 @@
 //! Operations that a ring can perform, each with the memory that it may touch.
 //!
-//! An [`Opcode`] holds raw addresses. It is created only here, in a [`Submission`] that also owns the memory at those
-//! addresses. A submission can only be given to the driver, which keeps the memory until the operation's last
-//! completion.
+//! An [`Opcode`] holds raw addresses and descriptor numbers. It is created only here, in a [`Submission`] that also owns
+//! the memory at those addresses, and keeps the descriptor open. A submission can only be given to the driver, which
+//! keeps both until the operation's last completion.
 
 use std::ffi::CString;
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::time::{Duration, SystemTime};
 
 use samestep_provider_traits::{IoBuf, IoBufMut};
 
 use crate::io_scheduler::{Charge, Direction, Transfer};
+use crate::sys::ring::descriptor::{Descriptor, KeptOpen};
 use crate::sys::ring::erased::Erased;
 use crate::sys::ring::socket_address::Address;
 
@@ -24,7 +25,7 @@ pub(crate) struct Sqe {
     pub(crate) op: Opcode,
 }
 
-/// The operations. The owner of the record keeps the descriptors open.
+/// The operations. Their records keep the descriptors open.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Opcode {
     /// Reads a file at an offset.
@@ -182,6 +183,8 @@ impl Opcode {
 /// An operation, and all memory that it may touch.
 pub(crate) struct Submission {
     pub(crate) op: Opcode,
+    /// `None` if the operation has no descriptor, or closes it.
+    pub(in crate::sys) fd: Option<KeptOpen>,
     /// `None` if the operation touches no memory of its own.
     pub(crate) owned: Option<Erased>,
     /// The maximum number of bytes that it writes to its buffer, if it fills one.
@@ -191,12 +194,12 @@ pub(crate) struct Submission {
 }
 
 impl Submission {
-    fn new(op: Opcode, owned: Erased) -> Self {
-        Self { op, owned: Some(owned), fills: None, charge: None }
+    fn new(fd: &Descriptor, op: Opcode, owned: Erased) -> Self {
+        Self { op, fd: Some(fd.keep_open()), owned: Some(owned), fills: None, charge: None }
     }
 
-    fn without_memory(op: Opcode) -> Self {
-        Self { op, owned: None, fills: None, charge: None }
+    fn without_memory(fd: &Descriptor, op: Opcode) -> Self {
+        Self { op, fd: Some(fd.keep_open()), owned: None, fills: None, charge: None }
     }
 
     /// The number of bytes that a read or write is to transfer. `None` for other operations.
@@ -227,21 +230,22 @@ impl Submission {
     }
 
     /// Reads into `buf`, which the submission owns, like all operations with a buffer.
-    pub(crate) fn read<B: IoBufMut>(fd: &impl AsRawFd, mut buf: B, offset: u64) -> Self {
+    pub(crate) fn read<B: IoBufMut>(fd: &Descriptor, mut buf: B, offset: u64) -> Self {
         let (to, len) = (buf.stable_mut_ptr(), clip(buf.bytes_total()));
         let op = Opcode::Read { fd: fd.as_raw_fd(), to, len, offset };
-        Self { op, owned: Some(Erased::new(buf)), fills: Some(len), charge: None }
+        Self { op, fd: Some(fd.keep_open()), owned: Some(Erased::new(buf)), fills: Some(len), charge: None }
     }
 
-    pub(crate) fn write<B: IoBuf>(fd: &impl AsRawFd, buf: B, offset: u64) -> Self {
+    pub(crate) fn write<B: IoBuf>(fd: &Descriptor, buf: B, offset: u64) -> Self {
         let (from, len) = (buf.stable_ptr(), clip(buf.bytes_init()));
-        Self::new(Opcode::Write { fd: fd.as_raw_fd(), from, len, offset }, Erased::new(buf))
+        Self::new(fd, Opcode::Write { fd: fd.as_raw_fd(), from, len, offset }, Erased::new(buf))
     }
 
-    pub(crate) fn recv<B: IoBufMut>(fd: &impl AsRawFd, mut buf: B) -> Self {
+    pub(crate) fn recv<B: IoBufMut>(fd: &Descriptor, mut buf: B) -> Self {
         let (to, len) = (buf.stable_mut_ptr(), clip(buf.bytes_total()));
         Self {
             op: Opcode::Recv { fd: fd.as_raw_fd(), to, len },
+            fd: Some(fd.keep_open()),
             owned: Some(Erased::new(buf)),
             fills: Some(len),
             charge: None,
@@ -249,136 +253,143 @@ impl Submission {
     }
 
     /// Receives into the ring's own buffers.
-    pub(crate) fn recv_multi(fd: &impl AsRawFd, bytes_max: usize) -> Self {
-        Self::without_memory(Opcode::RecvMulti { fd: fd.as_raw_fd(), bytes_max: clip(bytes_max) })
+    pub(crate) fn recv_multi(fd: &Descriptor, bytes_max: usize) -> Self {
+        Self::without_memory(fd, Opcode::RecvMulti { fd: fd.as_raw_fd(), bytes_max: clip(bytes_max) })
     }
 
-    pub(crate) fn send<B: IoBuf>(fd: &impl AsRawFd, buf: B) -> Self {
+    pub(crate) fn send<B: IoBuf>(fd: &Descriptor, buf: B) -> Self {
         let (from, len) = (buf.stable_ptr(), clip(buf.bytes_init()));
-        Self::new(Opcode::Send { fd: fd.as_raw_fd(), from, len }, Erased::new(buf))
+        Self::new(fd, Opcode::Send { fd: fd.as_raw_fd(), from, len }, Erased::new(buf))
     }
 
-    pub(crate) fn send_zero_copy<B: IoBuf>(fd: &impl AsRawFd, buf: B) -> Self {
+    pub(crate) fn send_zero_copy<B: IoBuf>(fd: &Descriptor, buf: B) -> Self {
         let (from, len) = (buf.stable_ptr(), clip(buf.bytes_init()));
-        Self::new(Opcode::SendZeroCopy { fd: fd.as_raw_fd(), from, len }, Erased::new(buf))
+        Self::new(fd, Opcode::SendZeroCopy { fd: fd.as_raw_fd(), from, len }, Erased::new(buf))
     }
 
-    pub(crate) fn accept(fd: &impl AsRawFd) -> Self {
-        Self::without_memory(Opcode::Accept { fd: fd.as_raw_fd() })
+    pub(crate) fn accept(fd: &Descriptor) -> Self {
+        Self::without_memory(fd, Opcode::Accept { fd: fd.as_raw_fd() })
     }
 
-    pub(crate) fn connect(fd: &impl AsRawFd, address: Address) -> Self {
+    pub(crate) fn connect(fd: &Descriptor, address: Address) -> Self {
         let address = Box::new(address);
         let (at, len) = address.as_raw();
-        Self::new(Opcode::Connect { fd: fd.as_raw_fd(), address: at, len }, Erased::new(address))
+        Self::new(fd, Opcode::Connect { fd: fd.as_raw_fd(), address: at, len }, Erased::new(address))
     }
 
-    pub(crate) fn fsync(fd: &impl AsRawFd) -> Self {
-        Self::without_memory(Opcode::Fsync { fd: fd.as_raw_fd(), data_only: false })
+    pub(crate) fn fsync(fd: &Descriptor) -> Self {
+        Self::without_memory(fd, Opcode::Fsync { fd: fd.as_raw_fd(), data_only: false })
     }
 
-    pub(crate) fn fdatasync(fd: &impl AsRawFd) -> Self {
-        Self::without_memory(Opcode::Fsync { fd: fd.as_raw_fd(), data_only: true })
+    pub(crate) fn fdatasync(fd: &Descriptor) -> Self {
+        Self::without_memory(fd, Opcode::Fsync { fd: fd.as_raw_fd(), data_only: true })
     }
 
-    pub(crate) fn fallocate(fd: &impl AsRawFd, len: u64) -> Self {
-        Self::without_memory(Opcode::Fallocate { fd: fd.as_raw_fd(), len })
+    pub(crate) fn fallocate(fd: &Descriptor, len: u64) -> Self {
+        Self::without_memory(fd, Opcode::Fallocate { fd: fd.as_raw_fd(), len })
     }
 
-    pub(crate) fn deallocate(fd: &impl AsRawFd, range: std::ops::Range<u64>) -> Self {
+    pub(crate) fn deallocate(fd: &Descriptor, range: std::ops::Range<u64>) -> Self {
         let (offset, len) = (range.start, range.end - range.start);
-        Self::without_memory(Opcode::Deallocate { fd: fd.as_raw_fd(), offset, len })
+        Self::without_memory(fd, Opcode::Deallocate { fd: fd.as_raw_fd(), offset, len })
     }
 
-    pub(crate) fn truncate(fd: &impl AsRawFd, len: u64) -> Self {
-        Self::without_memory(Opcode::Truncate { fd: fd.as_raw_fd(), len })
+    pub(crate) fn truncate(fd: &Descriptor, len: u64) -> Self {
+        Self::without_memory(fd, Opcode::Truncate { fd: fd.as_raw_fd(), len })
     }
 
-    pub(crate) fn poll(fd: &impl AsRawFd, events: i16) -> Self {
-        Self::without_memory(Opcode::Poll { fd: fd.as_raw_fd(), events })
+    pub(crate) fn poll(fd: &Descriptor, events: i16) -> Self {
+        Self::without_memory(fd, Opcode::Poll { fd: fd.as_raw_fd(), events })
     }
 
     /// Reads the counter into a box that the operation owns.
-    pub(crate) fn read_event(fd: &impl AsRawFd) -> Self {
+    pub(crate) fn read_event(fd: &Descriptor) -> Self {
         let mut value = Box::new(0_u64);
         let to = std::ptr::from_mut(&mut *value);
-        Self::new(Opcode::ReadEvent { fd: fd.as_raw_fd(), to }, Erased::new(value))
+        Self::new(fd, Opcode::ReadEvent { fd: fd.as_raw_fd(), to }, Erased::new(value))
     }
 
-    pub(crate) fn open_at(dir: &impl AsRawFd, path: CString, flags: i32, mode: u32) -> Self {
+    pub(crate) fn open_at(dir: &Descriptor, path: CString, flags: i32, mode: u32) -> Self {
         let op = Opcode::OpenAt { dir: dir.as_raw_fd(), path: path.as_ptr(), flags, mode };
-        Self::new(op, Erased::new(path))
+        Self::new(dir, op, Erased::new(path))
     }
 
-    pub(crate) fn rename_at(dir: &impl AsRawFd, from: CString, to: CString) -> Self {
+    pub(crate) fn rename_at(dir: &Descriptor, from: CString, to: CString) -> Self {
         let op = Opcode::RenameAt { dir: dir.as_raw_fd(), from: from.as_ptr(), to: to.as_ptr() };
-        Self::new(op, Erased::new((from, to)))
+        Self::new(dir, op, Erased::new((from, to)))
     }
 
-    pub(crate) fn link_at(dir: &impl AsRawFd, from: CString, to: CString) -> Self {
+    pub(crate) fn link_at(dir: &Descriptor, from: CString, to: CString) -> Self {
         let op = Opcode::LinkAt { dir: dir.as_raw_fd(), from: from.as_ptr(), to: to.as_ptr() };
-        Self::new(op, Erased::new((from, to)))
+        Self::new(dir, op, Erased::new((from, to)))
     }
 
-    pub(crate) fn unlink_at(dir: &impl AsRawFd, path: CString) -> Self {
+    pub(crate) fn unlink_at(dir: &Descriptor, path: CString) -> Self {
         Self::remove_at(dir, path, 0)
     }
 
-    pub(crate) fn remove_dir_at(dir: &impl AsRawFd, path: CString) -> Self {
+    pub(crate) fn remove_dir_at(dir: &Descriptor, path: CString) -> Self {
         Self::remove_at(dir, path, libc::AT_REMOVEDIR)
     }
 
-    fn remove_at(dir: &impl AsRawFd, path: CString, flags: i32) -> Self {
+    fn remove_at(dir: &Descriptor, path: CString, flags: i32) -> Self {
         let op = Opcode::UnlinkAt { dir: dir.as_raw_fd(), path: path.as_ptr(), flags };
-        Self::new(op, Erased::new(path))
+        Self::new(dir, op, Erased::new(path))
     }
 
-    pub(crate) fn mk_dir_at(dir: &impl AsRawFd, path: CString, mode: u32) -> Self {
-        Self::new(Opcode::MkDirAt { dir: dir.as_raw_fd(), path: path.as_ptr(), mode }, Erased::new(path))
+    pub(crate) fn mk_dir_at(dir: &Descriptor, path: CString, mode: u32) -> Self {
+        Self::new(dir, Opcode::MkDirAt { dir: dir.as_raw_fd(), path: path.as_ptr(), mode }, Erased::new(path))
     }
 
     /// Reads the metadata of the file at `path` in the directory `fd`, or of `fd` itself if `path` is empty. The
     /// outcome is a [`Stat`].
-    pub(crate) fn statx(fd: &impl AsRawFd, path: CString) -> Self {
+    pub(crate) fn statx(fd: &Descriptor, path: CString) -> Self {
         let mut stat = Box::new(Stat::default());
         let to = std::ptr::from_mut(&mut stat.raw);
         let op = Opcode::Statx { fd: fd.as_raw_fd(), path: path.as_ptr(), mask: STATX_WANTED, to };
-        Self::new(op, Erased::new((stat, path)))
+        Self::new(fd, op, Erased::new((stat, path)))
     }
 
-    /// Closes a descriptor. The caller must not use it afterwards.
-    pub(crate) fn close(fd: &impl AsRawFd) -> Self {
-        Self::without_memory(Opcode::Close { fd: fd.as_raw_fd() })
+    /// Closes a descriptor that no other operation can name. The owner of the operation must keep `fd` until its end.
+    pub(crate) fn close(fd: &OwnedFd) -> Self {
+        Self { op: Opcode::Close { fd: fd.as_raw_fd() }, fd: None, owned: None, fills: None, charge: None }
     }
 
     pub(crate) fn timeout(after: Duration) -> Self {
         let seconds = i64::try_from(after.as_secs()).unwrap_or(i64::MAX);
         let after = Box::new([seconds, i64::from(after.subsec_nanos())]);
-        Self::new(Opcode::Timeout { after: std::ptr::from_ref(&*after) }, Erased::new(after))
+        let op = Opcode::Timeout { after: std::ptr::from_ref(&*after) };
+        Self { op, fd: None, owned: Some(Erased::new(after)), fills: None, charge: None }
     }
 
     /// Receives a datagram through `message`, which the outcome returns.
     pub(crate) fn recv_msg<B: IoBufMut>(
-        fd: &impl AsRawFd,
+        fd: &Descriptor,
         mut message: Box<crate::sys::ring::socket_address::Message>,
         mut buf: B,
     ) -> Self {
         let len = clip(buf.bytes_total());
         let header = message.point_at_buffer(buf.stable_mut_ptr(), len);
         let op = Opcode::RecvMsg { fd: fd.as_raw_fd(), header };
-        Self { op, owned: Some(Erased::new((buf, message))), fills: Some(len), charge: None }
+        Self {
+            op,
+            fd: Some(fd.keep_open()),
+            owned: Some(Erased::new((buf, message))),
+            fills: Some(len),
+            charge: None,
+        }
     }
 
     /// Sends a datagram through `message`, which the outcome returns. Without a `target`, it goes to the address that
     /// the socket is connected to.
     pub(crate) fn send_msg<B: IoBuf>(
-        fd: &impl AsRawFd,
+        fd: &Descriptor,
         mut message: Box<crate::sys::ring::socket_address::Message>,
         buf: B,
         target: Option<Address>,
     ) -> Self {
         let header = message.point_at(buf.stable_ptr().cast_mut(), clip(buf.bytes_init()), target);
-        Self::new(Opcode::SendMsg { fd: fd.as_raw_fd(), header }, Erased::new((buf, message)))
+        Self::new(fd, Opcode::SendMsg { fd: fd.as_raw_fd(), header }, Erased::new((buf, message)))
     }
 }
 

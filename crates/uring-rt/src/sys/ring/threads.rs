@@ -89,7 +89,7 @@ impl ThreadsRing {
         self.sockets.insert(sqe.user_data, fd);
         let list = self.waiting.entry(fd).or_default();
         list.push(sqe);
-        // SAFETY: the owner of the operation's record keeps the descriptor open until its completion.
+        // SAFETY: the operation's record keeps the descriptor open until its completion.
         let socket = unsafe { BorrowedFd::borrow_raw(fd) };
         if list.len() == 1 {
             Ok(epoll::add(&self.epoll, socket, event_data(fd), interest(list))?)
@@ -167,7 +167,7 @@ impl ThreadsRing {
     /// Updates the epoll instance to the events that the socket's waiting operations need.
     fn rearm(&mut self, fd: RawFd) {
         let Some(list) = self.waiting.get(&fd) else { return };
-        // SAFETY: operations wait or waited until now, so the owner of their records has the descriptor open.
+        // SAFETY: operations wait or waited until now, so their records keep the descriptor open.
         let socket = unsafe { BorrowedFd::borrow_raw(fd) };
         let rearmed = if list.is_empty() {
             self.waiting.remove(&fd);

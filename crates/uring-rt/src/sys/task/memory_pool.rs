@@ -51,7 +51,7 @@ impl TaskMemoryPool {
     #[inline]
     pub(super) unsafe fn put(&self, block: NonNull<u8>, size: &Size) {
         match self.free.get(size.steps) {
-            Some(free) if self.count.get() < COUNT_MAX => {
+            Some(free) if self.count.get() != COUNT_MAX => {
                 let block = block.cast::<Free>();
                 // SAFETY: this list now owns the block, which is at least as large as a link, and aligned for one.
                 unsafe { block.write(Free { next: free.get() }) };
@@ -130,8 +130,8 @@ const fn layout_of_block(size: usize) -> Layout {
 const STEP_BYTES: usize = 8;
 const SIZES: usize = 1024 / STEP_BYTES + 1;
 const ALIGN_BYTES: usize = 16;
-/// The maximum number of free blocks that a pool keeps.
-const COUNT_MAX: usize = 4096;
+/// The maximum number of free blocks that a pool keeps. A pool would hide a use after free from AddressSanitizer.
+const COUNT_MAX: usize = if cfg!(samestep_asan) { 0 } else { 4096 };
 
 const _: () = assert!(align_of::<Free>() <= ALIGN_BYTES && size_of::<Free>() <= STEP_BYTES);
 
@@ -142,6 +142,7 @@ mod tests {
     use super::{COUNT_MAX, Size, TaskMemoryPool, free};
 
     #[test]
+    #[cfg(not(samestep_asan))]
     fn block_is_reused_within_its_size_class() {
         let blocks = TaskMemoryPool::new();
         let layout = |bytes, align| Layout::from_size_align(bytes, align).unwrap();

@@ -3,12 +3,13 @@
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::ptr::NonNull;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use rustix::event::{EventfdFlags, eventfd};
 
 use crate::base::atomics::lock;
+use crate::sys::ring::descriptor::Descriptor;
 use crate::sys::ring::message::{MessageSender, send_message};
 use crate::sys::task::{Header, TaskRef, release};
 use crate::sys::wake::sleeper::Sleeper;
@@ -22,7 +23,7 @@ use crate::sys::wake::treiber_stack::Stack;
 pub(crate) struct Remote {
     woken: Stack<Header>,
     sleeper: Sleeper,
-    bell: OwnedFd,
+    bell: Arc<OwnedFd>,
     /// The ring that the shard sleeps on, if it takes messages. Set to `None` before the ring is closed.
     ring: Mutex<Option<RawFd>>,
     rings: AtomicU64,
@@ -39,11 +40,16 @@ impl Remote {
         Ok(Self {
             woken: Stack::new(),
             sleeper: Sleeper::new(),
-            bell: eventfd(0, EventfdFlags::CLOEXEC)?,
+            bell: Arc::new(eventfd(0, EventfdFlags::CLOEXEC)?),
             ring: Mutex::new(None),
             rings: AtomicU64::new(0),
             messages: AtomicU64::new(0),
         })
+    }
+
+    /// The eventfd that [`Self::notify`] signals.
+    pub(crate) fn bell(&self) -> Descriptor {
+        Descriptor::shared(Arc::clone(&self.bell))
     }
 
     /// Wakes a task, and the shard if it sleeps.
