@@ -77,8 +77,8 @@ const MODULES: &[(&str, &[&str])] = &[
     ("crates/wal/src", &["mmap", "fork_mark"]),
     // Opens an LMDB environment that another program may have open.
     ("crates/lmdb-log/src", &["env"]),
-    // Reads with LMDB itself, as another program would.
-    ("crates/lmdb-log/tests/it", &["killed_reader"]),
+    // Reads and writes with LMDB itself, as another program would.
+    ("crates/lmdb-log/tests/it", &["killed_reader", "judge"]),
     // The contract of owned buffers, and the aligned buffer for direct I/O.
     ("crates/provider-traits/src", &["io_buf", "aligned"]),
     // Lends the uninitialised memory of a reader to a provider.

@@ -117,7 +117,7 @@ pub enum PageProblem {
         /// The number in the header.
         found: u64,
     },
-    /// The header has invalid bounds for the free space on the page.
+    /// The header has invalid bounds for the free space on the page, or the entries do not fill the rest of it.
     #[error("its header has invalid bounds for the free space on the page")]
     Bounds,
     /// An entry extends past the end of the page, or its key has a length that the table does not allow.
@@ -133,7 +133,7 @@ pub enum PageProblem {
         /// The index of the entry on its page, from 0.
         at: usize,
     },
-    /// The number of pages of an overflow value does not match the length of the value.
+    /// The number of pages of an overflow value is too small for the length of the value.
     #[error("a value of {value_bytes} bytes has a wrong number of pages, {pages}")]
     Overflow {
         /// The length of the value, in bytes.
@@ -157,6 +157,30 @@ pub enum PageProblem {
         found: u64,
         /// Number of entries according to the record.
         expected: u64,
+    },
+    /// An entry has flags that LMDB never sets in such a table.
+    #[error("entry {at} has flags {flags:#06x}, which LMDB never sets in this table")]
+    EntryFlags {
+        /// The index of the entry on its page, from 0.
+        at: usize,
+        /// The flags of the entry.
+        flags: u16,
+    },
+    /// A meta page gives the unnamed table, or the tree of free pages, flags that LMDB never sets there.
+    #[error("the meta page has the table flags {flags:#06x}, which LMDB never sets there")]
+    TableFlags {
+        /// The flags of the table.
+        flags: u16,
+    },
+    /// A list of free pages has an invalid transaction or count, or its pages do not descend.
+    #[error("a list of free pages has an invalid transaction, count or order")]
+    FreeList,
+    /// The transaction of a meta page does not fit the page. Transaction n writes meta page n modulo 2, and follows that
+    /// of the other meta page.
+    #[error("the meta page has transaction {found}, which does not fit its number or the other meta page")]
+    Transaction {
+        /// The transaction of the meta page.
+        found: u64,
     },
 }
 

@@ -244,6 +244,12 @@ impl Node {
         self.key.0..self.key.1
     }
 
+    /// The range of the whole node in the page, with its padding.
+    #[inline]
+    pub(crate) fn extent(&self) -> Range<usize> {
+        self.key.0 - NODE_HEADER_BYTES..self.inline_end.next_multiple_of(2)
+    }
+
     /// In a leaf, the range of the value in the page, or of the 8-byte number of its first page.
     #[inline]
     pub(crate) fn inline(&self) -> Range<usize> {
@@ -272,6 +278,22 @@ pub(crate) fn check_header(page: &[u8], kind: PageKind, number: u64) -> Result<P
     Ok(header)
 }
 
+/// Checks the header of the first page of a value, and returns the number of its pages. There can be more than the
+/// `needed` ones, because LMDB keeps the pages of a value that the same transaction replaces by a shorter one.
+pub(crate) fn check_overflow(
+    page: &[u8],
+    number: u64,
+    value_bytes: u32,
+    needed: u64,
+) -> Result<u64, PageProblem> {
+    let pages = check_header(page, PageKind::Overflow, number)?.overflow_pages;
+    if u64::from(pages) >= needed {
+        Ok(pages.into())
+    } else {
+        Err(PageProblem::Overflow { value_bytes, pages })
+    }
+}
+
 pub(crate) fn u16_at(bytes: &[u8], at: usize) -> u16 {
     u16::from_le_bytes([bytes[at], bytes[at + 1]])
 }
@@ -294,6 +316,8 @@ pub(crate) const REVERSE_KEYS: u16 = 0x02;
 pub(crate) const DUPLICATES: u16 = 0x04;
 /// Table flag: keys are native integers.
 pub(crate) const INTEGER_KEYS: u16 = 0x08;
+/// Table flag: the values of a key have one length.
+pub(crate) const FIXED_DUPLICATES: u16 = 0x10;
 /// Table flag: values are native integers.
 pub(crate) const INTEGER_DUPLICATES: u16 = 0x20;
 /// Table flag: values are compared from their end.
@@ -313,4 +337,4 @@ pub(crate) const INNER_PAGE: u16 = 0x40;
 const NODE_HEADER_BYTES: usize = 8;
 const OVERFLOW_NUMBER_BYTES: usize = 8;
 /// Page flags that have a meaning only in the writer's memory: dirty, loose, kept.
-const MEMORY_FLAGS: u16 = 0xC010;
+pub(crate) const MEMORY_FLAGS: u16 = 0xC010;

@@ -1,16 +1,23 @@
 //! Checks a whole data file: every page of every tree, and the list of free pages.
+//!
+//! The check accepts a file only if it is as LMDB writes it, because LMDB can crash on any other file. So it also reports
+//! pages whose entries can still be read.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
 
 use crate::lmdb::data_file::{DataFile, Table};
 use crate::lmdb::error::{Lost, PageProblem, ReadError};
 use crate::lmdb::format::{
-    BIG_DATA, DUPLICATE_DATA, DUPLICATES, Node, PAGE_HEADER_BYTES, PageHeader, PageKind, SUB_TREE,
-    TreeRecord, check_header, check_slots, u64_at,
+    BIG_DATA, DUPLICATE_DATA, DUPLICATES, Node, PAGE_HEADER_BYTES, PageKind, SUB_TREE, TreeRecord,
+    check_overflow, check_slots, u64_at,
 };
 use crate::lmdb::page_set::PageSet;
 use crate::lmdb::read_at::ReadAt;
 use crate::lmdb::tree::{Entry, KeyOrder, Window};
 
 mod duplicates;
+mod strict;
 
 /// The result of checking a data file.
 ///
@@ -34,7 +41,7 @@ pub struct Structure {
 /// A corrupt page, and the entries that are lost with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DamagedPage {
-    /// The name of the table. `None` if the page belongs to the list of free pages or to the unnamed table.
+    /// The name of the table. `None` for a meta page, and for a page of the list of free pages or of the unnamed table.
     pub table: Option<String>,
     /// The number of the page.
     pub page: u64,
@@ -42,6 +49,12 @@ pub struct DamagedPage {
     pub problem: PageProblem,
     /// The entries that cannot be read because of the corruption.
     pub lost: Lost,
+}
+
+impl DamagedPage {
+    pub(crate) fn of_meta(page: u64, problem: PageProblem) -> Self {
+        Self { table: None, page, problem, lost: Lost { first: None, last: None, is_events: false } }
+    }
 }
 
 /// Checks all pages of `file`.
@@ -61,7 +74,9 @@ pub fn check<R: ReadAt + ?Sized>(file: &DataFile<R>) -> Result<Structure, ReadEr
         report: Structure::default(),
         tables: Vec::new(),
         lists: Vec::new(),
+        nodes: Vec::new(),
     };
+    check.meta_page()?;
     check.tree(&Tree {
         table: None,
         record: meta.free,
@@ -124,6 +139,8 @@ struct Check<'f, R: ?Sized> {
     tables: Vec<(Vec<u8>, Table)>,
     /// The free pages of all lists.
     lists: Vec<u64>,
+    /// The extents of the nodes of the current leaf. The field only saves an allocation for each leaf.
+    nodes: Vec<Range<usize>>,
 }
 
 /// The totals of a tree.
@@ -134,9 +151,20 @@ struct TreeTotals {
     overflow_pages: u64,
     entries: u64,
     is_whole: bool,
+    /// The length of the first key.
+    key_bytes: Option<usize>,
 }
 
 impl<R: ReadAt + ?Sized> Check<'_, R> {
+    fn meta_page(&mut self) -> Result<(), ReadError> {
+        let ((meta, page), mut header) = (self.file.pages().meta, [0; PAGE_HEADER_BYTES]);
+        self.file.pages().read(page, &mut header)?;
+        if let Err(problem) = strict::meta(&meta, page, &header) {
+            self.report.damages.push(DamagedPage::of_meta(page, problem));
+        }
+        Ok(())
+    }
+
     fn tree(&mut self, tree: &Tree) -> Result<(), ReadError> {
         let Some(root) = tree.record.root else { return Ok(()) };
         let mut found = TreeTotals { is_whole: true, ..TreeTotals::default() };
@@ -183,7 +211,7 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
         let page = self.window.bytes()[offset..offset + self.file.page_bytes()].to_vec();
         if task.level < tree.record.depth {
             found.branch_pages += 1;
-            return Ok(branch(tree, task, &page, tasks));
+            return Ok(branch(tree, task, &page, tasks, found));
         }
         found.leaf_pages += 1;
         if duplicates::is_packed(tree, &page) {
@@ -193,21 +221,27 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
             Ok(count) => count,
             Err(problem) => return Ok(Err(problem)),
         };
-        let mut previous = None;
+        let (mut previous, mut nodes) = (None, std::mem::take(&mut self.nodes));
+        nodes.clear();
         for at in 0..count {
-            let node = match leaf_node(tree, task, &page, at, &mut previous) {
+            let node = leaf_node(tree, task, &page, at, &mut previous);
+            let node = match node.and_then(|node| found.check_key_bytes(tree, &node, at).map(|()| node)) {
                 Ok(node) => node,
                 Err(problem) => return Ok(Err(problem)),
             };
             found.entries += 1;
-            if let Err(problem) = self.entry(tree, task.page, &page, &node, found)? {
+            nodes.push(node.extent());
+            let entry = self.entry(tree, task.page, &page, &node, found)?;
+            if let Err(problem) = entry.and_then(|()| strict::node_flags(tree, &node, at)) {
                 let key = tree.order.sortable(&page[node.key()]);
                 let alone = Task { page: task.page, level: task.level, high: key.clone(), low: key };
                 self.report_key_corruption(tree, problem, &alone);
                 found.is_whole = false;
             }
         }
-        Ok(Ok(()))
+        let layout = strict::layout(&page, &mut nodes, page.len());
+        self.nodes = nodes;
+        Ok(strict::page_flags(&page).and(layout))
     }
 
     /// Checks the value of an entry, if it refers to pages or to a table.
@@ -224,17 +258,9 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
             return self.duplicates(tree, node.flags, inline, found);
         }
         if node.flags & BIG_DATA != 0 {
-            let number = u64_at(inline, 0);
-            let needed_bytes = PAGE_HEADER_BYTES as u64 + u64::from(node.value_bytes);
-            let count = needed_bytes.div_ceil(self.file.page_bytes() as u64);
-            if let Err(problem) = self.mark(number, count) {
-                return Ok(Err(problem));
-            }
-            found.overflow_pages += count;
-            let mut header = [0; PAGE_HEADER_BYTES];
-            self.file.pages().read(number, &mut header)?;
-            if let Err(problem) = check_overflow(&header, number, node.value_bytes, count) {
-                return Ok(Err(problem));
+            match self.overflow(u64_at(inline, 0), node.value_bytes)? {
+                Ok(count) => found.overflow_pages += count,
+                Err(problem) => return Ok(Err(problem)),
             }
         }
         let value = (node.flags & BIG_DATA == 0).then_some(inline);
@@ -249,17 +275,37 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
                     Err(_) => return Ok(Err(PageProblem::Record)),
                 }
             }
-            (TreeKind::FreePages, Some(value)) => self.lists.extend(crate::lmdb::free_list::pages(value)),
+            (TreeKind::FreePages, Some(value)) => return Ok(self.free_list(&bytes[node.key()], value)),
             (TreeKind::FreePages, None) => {
-                let bytes = usize::try_from(node.value_bytes).expect("the free list must fit into memory")
+                let len = usize::try_from(node.value_bytes).expect("the free list must fit into memory")
                     + PAGE_HEADER_BYTES;
-                let mut value = vec![0; bytes];
+                let mut value = vec![0; len];
                 self.file.pages().read(u64_at(inline, 0), &mut value)?;
-                self.lists.extend(crate::lmdb::free_list::pages(&value[PAGE_HEADER_BYTES..]));
+                return Ok(self.free_list(&bytes[node.key()], &value[PAGE_HEADER_BYTES..]));
             }
             _ => {}
         }
         Ok(Ok(()))
+    }
+
+    /// Checks the pages of a value that begins on page `number`, and returns how many it has.
+    fn overflow(&mut self, number: u64, value_bytes: u32) -> Result<Result<u64, PageProblem>, ReadError> {
+        let needed =
+            (PAGE_HEADER_BYTES as u64 + u64::from(value_bytes)).div_ceil(self.file.page_bytes() as u64);
+        if let Err(problem) = self.mark(number, needed) {
+            return Ok(Err(problem));
+        }
+        let mut header = [0; PAGE_HEADER_BYTES];
+        self.file.pages().read(number, &mut header)?;
+        Ok(check_overflow(&header, number, value_bytes, needed).and_then(|count| {
+            let spare = self.mark(number + needed, count - needed);
+            spare.and(strict::page_flags(&header)).map(|()| count)
+        }))
+    }
+
+    fn free_list(&mut self, key: &[u8], list: &[u8]) -> Result<(), PageProblem> {
+        self.lists.extend(crate::lmdb::free_list::pages(list));
+        strict::free_list(key, list, self.file.meta())
     }
 
     /// Checks that free pages are in no tree, and that each is listed once.
@@ -271,11 +317,13 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
             kind: TreeKind::FreePages,
         };
         let last_page = self.file.meta().last_page;
+        let mut missing = BTreeSet::new();
         for page in std::mem::take(&mut self.lists) {
             self.report.free_pages += 1;
             // Free pages after the end of the file were never written.
             let is_missing = (self.file.page_count()..=last_page).contains(&page);
-            if !is_missing && self.mark(page, 1).is_err() {
+            let is_new = if is_missing { missing.insert(page) } else { self.mark(page, 1).is_ok() };
+            if !is_new {
                 let task = Task { page, level: 1, low: None, high: None };
                 self.report_corruption(&free, page, PageProblem::Free, &task);
             }
@@ -320,22 +368,40 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
     }
 }
 
+impl TreeTotals {
+    /// LMDB compares two integer keys by the length of only one of them, so all must have the same length.
+    #[inline]
+    fn check_key_bytes(&mut self, tree: &Tree, node: &Node, at: usize) -> Result<(), PageProblem> {
+        let bytes = node.key().len();
+        let is_valid = tree.order != KeyOrder::Integer || *self.key_bytes.get_or_insert(bytes) == bytes;
+        if is_valid { Ok(()) } else { Err(PageProblem::Node { at }) }
+    }
+}
+
 /// The number of an event. Keys of all forms of numbers sort like big-endian ones.
 fn number(key: &Key) -> Option<u64> {
     KeyOrder::BigEndian.number(key)
 }
 
 /// Checks a branch, and adds its children to `tasks`.
-fn branch(tree: &Tree, task: &Task, page: &[u8], tasks: &mut Vec<Task>) -> Result<(), PageProblem> {
+fn branch(
+    tree: &Tree,
+    task: &Task,
+    page: &[u8],
+    tasks: &mut Vec<Task>,
+    found: &mut TreeTotals,
+) -> Result<(), PageProblem> {
     let count = check_slots(page, PageKind::Branch, task.page)?;
-    let mut children = Vec::with_capacity(count);
+    let (mut children, mut nodes) = (Vec::with_capacity(count), Vec::with_capacity(count));
     for at in 0..count {
         let node = Node::decode(page, at, PageKind::Branch)?;
         // The first key of a branch means the lower bound that its parent sets.
         let low = if at == 0 {
             task.low.clone()
         } else {
-            Some(tree.order.sortable(&page[node.key()]).ok_or(PageProblem::Node { at })?)
+            let key = tree.order.sortable(&page[node.key()]).ok_or(PageProblem::Node { at })?;
+            found.check_key_bytes(tree, &node, at)?;
+            Some(key)
         };
         let is_within = low.is_none()
             || task.low <= low && task.high.as_ref().is_none_or(|high| low.as_ref() < Some(high));
@@ -344,13 +410,18 @@ fn branch(tree: &Tree, task: &Task, page: &[u8], tasks: &mut Vec<Task>) -> Resul
             return Err(PageProblem::Order { at });
         }
         children.push((node.child, low));
+        nodes.push(node.extent());
     }
     let mut high = task.high.clone();
     for (child, low) in children.into_iter().rev() {
         tasks.push(Task { page: child, level: task.level + 1, low: low.clone(), high });
         high = low;
     }
-    Ok(())
+    // LMDB aborts the process at a branch with one child.
+    if count < 2 {
+        return Err(PageProblem::Bounds);
+    }
+    strict::page_flags(page).and(strict::layout(page, &mut nodes, page.len()))
 }
 
 fn leaf_node(
@@ -370,15 +441,6 @@ fn leaf_node(
     }
     *previous = Some(key);
     Ok(node)
-}
-
-fn check_overflow(header: &[u8], number: u64, value_bytes: u32, count: u64) -> Result<(), PageProblem> {
-    let header: PageHeader = check_header(header, PageKind::Overflow, number)?;
-    if u64::from(header.overflow_pages) == count {
-        Ok(())
-    } else {
-        Err(PageProblem::Overflow { value_bytes, pages: header.overflow_pages })
-    }
 }
 
 /// Maximum length of [`Structure::damages`]. Further corrupt pages are only counted.

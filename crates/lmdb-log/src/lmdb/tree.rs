@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use crate::lmdb::error::{Lost, PageProblem, ReadError};
 use crate::lmdb::format::{
-    BIG_DATA, Node, PAGE_HEADER_BYTES, PageKind, TreeRecord, check_header, check_slots, u64_at,
+    BIG_DATA, Node, PAGE_HEADER_BYTES, PageKind, TreeRecord, check_overflow, check_slots, u64_at,
 };
 use crate::lmdb::pages::Pages;
 use crate::lmdb::read_at::ReadAt;
@@ -301,14 +301,8 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
         } else {
             self.pages.read(number, &mut self.overflow_value)?;
         }
-        let problem = match check_header(&self.overflow_value, PageKind::Overflow, number) {
-            Ok(header) if u64::from(header.overflow_pages) == page_count => None,
-            Ok(header) => Some(PageProblem::Overflow { value_bytes, pages: header.overflow_pages }),
-            Err(problem) => Some(problem),
-        };
-        if let Some(problem) = problem {
-            return Err(self.corrupt(number, problem));
-        }
+        check_overflow(&self.overflow_value, number, value_bytes, page_count)
+            .map_err(|problem| self.corrupt(number, problem))?;
         self.overflow_value.drain(..PAGE_HEADER_BYTES);
         Ok(())
     }

@@ -13,7 +13,8 @@ use rustix::fs::AtFlags;
 
 use crate::durable::{sync_ancestors, sync_dir};
 use crate::lmdb::data_file::DataFile;
-use crate::lmdb::error::{OpenError, ReadError};
+use crate::lmdb::error::{OpenError, PageProblem, ReadError};
+use crate::lmdb::format::{DUPLICATES, FIXED_DUPLICATES, INTEGER_KEYS, TREE_RECORD_BYTES, TreeRecord};
 use crate::lmdb::other_logs::may_be_numbered;
 use crate::lmdb::structure::{self, DamagedPage};
 use crate::log::layout::Layout;
@@ -100,7 +101,7 @@ impl<'g> EpochWriter<'g> {
     /// # Errors
     ///
     /// [`WriteError::Exists`] if there is a data file that is not empty. [`WriteError::Unsupported`] if the `layout`
-    /// gives the data file another name than `data.mdb`, or the table of events an empty name. Other problems give
+    /// gives the data file another name than `data.mdb`, or the table of events an invalid name. Other problems give
     /// another [`WriteError`]. After an error, the files that the call created are removed.
     pub fn create(
         dir: &Path,
@@ -143,7 +144,8 @@ impl<'g> EpochWriter<'g> {
     ///
     /// # Errors
     ///
-    /// [`WriteError::Damaged`] if a page is corrupt, because LMDB could then crash or overwrite good pages.
+    /// [`WriteError::Damaged`] unless the file is as LMDB writes it, because LMDB could then crash or overwrite
+    /// good pages.
     /// [`WriteError::NoTable`] if the events are in another table than `layout` says.
     /// [`WriteError::Unsupported`] if the log can only be read. [`WriteError::Io`] if a later epoch beside `dir` is a
     /// link that cannot be followed. Other problems give another [`WriteError`].
@@ -160,7 +162,7 @@ impl<'g> EpochWriter<'g> {
         let file = DataFile::open(&path).map_err(|source| WriteError::Open { path: path.clone(), source })?;
         let read = |source| WriteError::Read { path: path.clone(), source };
         let structure = structure::check(&file).map_err(read)?;
-        if let Some(damage) = structure.damages.into_iter().next() {
+        if let Some(damage) = structure.damages.into_iter().next().or_else(|| skipped_transaction(&file)) {
             return Err(WriteError::Damaged { path, damage });
         }
         let mut last = number;
@@ -168,13 +170,24 @@ impl<'g> EpochWriter<'g> {
             let bounds = file.events(table).and_then(|mut events| events.bounds()).map_err(read)?;
             last = bounds.map_or(number, |(_, last)| last);
             // LMDB would store the new keys in another form than the old ones.
-            if !file.has_native_keys(table).map_err(read)? {
+            if !file.has_native_keys(table).map_err(read)? || table.record.flags & FIXED_DUPLICATES != 0 {
                 let problem = "new events need a table whose keys are native integers of 8 bytes";
                 return Err(WriteError::Unsupported { path, problem });
             }
         } else if let Some(found) = file.other_log().map_err(read)? {
             let table = layout.events_table.to_owned();
             return Err(WriteError::NoTable { path, table, found });
+        }
+        if !has_strings(&file.meta().main) {
+            let problem = "named tables need an unnamed table whose keys are strings, with one value each";
+            return Err(WriteError::Unsupported { path, problem });
+        }
+        // LMDB cannot split a smaller page with long keys, and its offsets of 16 bits overflow in a larger one.
+        if !(4096..=32_768).contains(&file.page_bytes()) {
+            return Err(WriteError::Unsupported {
+                path,
+                problem: "LMDB writes only pages of 4 KiB to 32 KiB",
+            });
         }
         drop(file);
         Self::open_checked(dir, last, layout, options, guard)
@@ -227,25 +240,36 @@ impl<'g> EpochWriter<'g> {
     ///
     /// # Errors
     ///
-    /// [`WriteError::Lmdb`] or [`WriteError::MapFull`]. After an error, no pair was written.
+    /// [`WriteError::Unsupported`] if `table` is the table of events, has integer keys or several values per key, or has
+    /// a zero byte in its name. [`WriteError::Lmdb`] if the name or a key is empty, or longer than 511 bytes.
+    /// [`WriteError::MapFull`] if the file is full. After an error, no pair was written.
     pub fn put_pairs(&mut self, table: &str, pairs: &[(&str, &[u8])]) -> Result<(), WriteError> {
         check_owner(self.guard)?;
         let env = self.env();
+        let unsupported = |problem| WriteError::Unsupported { path: env.path().join(DATA_FILE), problem };
+        if table == self.layout.events_table || table.contains('\0') {
+            return Err(unsupported(
+                "pairs need a table other than that of the events, with no zero byte in its name",
+            ));
+        }
+        let lmdb = |error| WriteError::lmdb(env.path(), error);
+        let mut transaction = begin(env).map_err(lmdb)?;
+        // LMDB ignores the flags with which a table is opened. It would compare the strings as integers, past their end.
+        if !table_record(env, &transaction, table).map_err(lmdb)?.is_none_or(|record| has_strings(&record)) {
+            return Err(unsupported("pairs need a table whose keys are strings, with one value each"));
+        }
         let put = || -> Result<(), heed::Error> {
-            let mut transaction = begin(env)?;
             let database = env.create_database::<Str, Bytes>(&mut transaction, Some(table))?;
             for (key, value) in pairs {
                 database.put(&mut transaction, key, value)?;
             }
             // In a file without a table of events, numbered keys count as the log of another program.
-            if table != self.layout.events_table
-                && pairs.iter().any(|(key, _)| may_be_numbered(key.as_bytes()))
-            {
+            if pairs.iter().any(|(key, _)| may_be_numbered(key.as_bytes())) {
                 self.events_table(&mut transaction)?;
             }
             transaction.commit()
         };
-        put().map_err(|error| WriteError::lmdb(env.path(), error))?;
+        put().map_err(lmdb)?;
         self.check_linked()
     }
 
@@ -253,10 +277,11 @@ impl<'g> EpochWriter<'g> {
     ///
     /// # Errors
     ///
-    /// [`WriteError::Lmdb`] or [`WriteError::MapFull`]. After an error, no value was appended.
+    /// [`WriteError::Lmdb`] or [`WriteError::MapFull`]. [`WriteError::Order`] if a number would exceed `u64::MAX`. After
+    /// an error, no value was appended.
     pub fn append<V: AsRef<[u8]>>(&mut self, values: impl IntoIterator<Item = V>) -> Result<(), WriteError> {
-        let first = self.last.saturating_add(1);
-        self.append_numbered((first..).zip(values))
+        let numbers = std::iter::successors(Some(self.last), |number| Some(number.saturating_add(1)));
+        self.append_numbered(numbers.skip(1).zip(values))
     }
 
     /// Appends `events`, which are pairs of a number and a value, in one transaction. The events are durable on return.
@@ -363,11 +388,35 @@ fn begin(env: &Env) -> Result<RwTxn<'_>, heed::Error> {
     env.write_txn()
 }
 
+/// The record of the table `name`, if there is one.
+fn table_record(env: &Env, transaction: &RwTxn<'_>, name: &str) -> Result<Option<TreeRecord>, heed::Error> {
+    let Some(names) = env.open_database::<Str, Bytes>(transaction, None)? else { return Ok(None) };
+    Ok(names
+        .get(transaction, name)?
+        .filter(|record| record.len() == TREE_RECORD_BYTES)
+        .map(TreeRecord::decode))
+}
+
+/// Whether a table takes keys of any length, with one value each.
+fn has_strings(table: &TreeRecord) -> bool {
+    table.flags & (INTEGER_KEYS | DUPLICATES | FIXED_DUPLICATES) == 0
+}
+
+/// Reports the current meta page unless its transaction follows that of the other one. The other page may then be the
+/// newer one, and a commit would overwrite it.
+fn skipped_transaction(file: &DataFile) -> Option<DamagedPage> {
+    let found = file.meta().transaction;
+    let older = file.metas().into_iter().flatten().map(|meta| meta.transaction).min()?;
+    (older != found.saturating_sub(1))
+        .then(|| DamagedPage::of_meta(found % 2, PageProblem::Transaction { found }))
+}
+
 /// The path of the data file, if events can be written to it.
 fn data_path(dir: &Path, layout: Layout) -> Result<PathBuf, WriteError> {
     let path = dir.join(layout.data_file);
     let problem = match (layout.data_file, layout.events_table) {
         (DATA_FILE, "") => "new events need a table with a name, but the `Layout` has the unnamed one",
+        (DATA_FILE, name) if name.contains('\0') => "the name of the table of events has a zero byte",
         (DATA_FILE, _) => return Ok(path),
         _ => "LMDB writes only to files with the name data.mdb",
     };

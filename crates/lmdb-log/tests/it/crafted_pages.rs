@@ -53,7 +53,7 @@ fn meta(page_bytes: usize, number: u64, transaction: u64) -> Vec<u8> {
     page.extend(0_u64.to_le_bytes());
     page.extend((1_u64 << 40).to_le_bytes());
     let is_new = transaction > 0;
-    page.extend(record(u32::try_from(page_bytes).unwrap(), 0, [0; 4], None));
+    page.extend(record(u32::try_from(page_bytes).unwrap(), 8, [0; 4], None));
     let names = if is_new { record(0, 0, [1, 1, 0, 1], Some(2)) } else { record(0, 0, [0; 4], None) };
     page.extend(names);
     page.extend(if is_new { 5_u64 } else { 1 }.to_le_bytes());

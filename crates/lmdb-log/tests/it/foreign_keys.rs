@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use heed::types::Str;
 use samestep_lmdb_log::lock::{self, ProcessIds};
 use samestep_lmdb_log::{EpochLog, EpochWriter, Index, Layout, LogError, WriteError, WriteOptions};
 
@@ -11,10 +12,11 @@ const OPTIONS: WriteOptions = WriteOptions { map_bytes: 1 << 24 };
 /// A data file whose only table, `other`, has string keys.
 fn file_with(keys: &[String]) -> Vec<u8> {
     let dir = tempfile::tempdir().unwrap();
-    let guard = lock::write(&dir.path().join("lock"), ProcessIds::Honour).unwrap();
-    let layout = Layout::new("", "data.mdb", "other");
-    let pairs: Vec<_> = keys.iter().map(|key| (key.as_str(), &b"event"[..])).collect();
-    EpochWriter::create(dir.path(), 0, layout, OPTIONS, &guard).unwrap().put_pairs("other", &pairs).unwrap();
+    let env = crate::judge::open(dir.path(), heed::EnvFlags::empty()).unwrap();
+    let mut transaction = env.write_txn().unwrap();
+    let table = env.create_database::<Str, Str>(&mut transaction, Some("other")).unwrap();
+    keys.iter().try_for_each(|key| table.put(&mut transaction, key, "event")).unwrap();
+    transaction.commit().unwrap();
     fs::read(dir.path().join("data.mdb")).unwrap()
 }
 

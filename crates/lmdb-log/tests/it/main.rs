@@ -1,12 +1,14 @@
 //! Tests of the public interface.
 #![expect(clippy::disallowed_methods, reason = "the tests start processes and compare their ids")]
 
+mod arguments;
 mod boot;
 mod corruption;
 mod crafted_pages;
 mod epochs;
 mod foreign_keys;
 mod golden;
+mod judge;
 mod killed_reader;
 mod links;
 mod live_copy;

@@ -3,7 +3,7 @@
 
 use std::iter;
 
-use super::{Check, Key, Task, Tree, TreeKind, TreeTotals, leaf_node};
+use super::{Check, Key, Task, Tree, TreeKind, TreeTotals, leaf_node, strict};
 use crate::lmdb::error::{PageProblem, ReadError};
 use crate::lmdb::format::{
     DUPLICATES, INNER_PAGE, INTEGER_DUPLICATES, PACKED, PAGE_HEADER_BYTES, PageHeader, PageKind,
@@ -38,7 +38,7 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
         };
         let values = Tree { table: tree.table.clone(), record, order, kind: TreeKind::Duplicates };
         let count = if flags & SUB_TREE == 0 {
-            match inner_page(&values, inline) {
+            match inner_page(&values, inline, self.file.page_bytes()) {
                 Ok(count) => count,
                 Err(problem) => return Ok(Err(problem)),
             }
@@ -69,6 +69,7 @@ pub(super) fn packed_leaf(tree: &Tree, task: &Task, page: &[u8]) -> Result<u64, 
     let mut plain = page[..PAGE_HEADER_BYTES].to_vec();
     plain[10] &= !PACKED.to_le_bytes()[0];
     check_header(&plain, PageKind::Leaf, task.page)?;
+    strict::page_flags(page)?;
     let count = packed(tree, page)?;
     let is_within = |key: &Key| {
         task.low.as_ref().is_none_or(|low| low <= key) && task.high.as_ref().is_none_or(|high| key < high)
@@ -84,7 +85,7 @@ pub(super) fn packed_leaf(tree: &Tree, task: &Task, page: &[u8]) -> Result<u64, 
 }
 
 /// Checks a page inside a node, and returns the number of its values.
-fn inner_page(tree: &Tree, page: &[u8]) -> Result<u64, PageProblem> {
+fn inner_page(tree: &Tree, page: &[u8], page_bytes: usize) -> Result<u64, PageProblem> {
     if page.len() < PAGE_HEADER_BYTES {
         return Err(PageProblem::Bounds);
     }
@@ -100,9 +101,13 @@ fn inner_page(tree: &Tree, page: &[u8]) -> Result<u64, PageProblem> {
     leaf[10] &= !INNER_PAGE.to_le_bytes()[0];
     let count = check_slots(&leaf, PageKind::Leaf, header.number)?;
     let (task, mut previous) = (Task { page: header.number, level: 1, low: None, high: None }, None);
+    let mut nodes = Vec::with_capacity(count);
     for at in 0..count {
-        leaf_node(tree, &task, &leaf, at, &mut previous)?;
+        let node = leaf_node(tree, &task, &leaf, at, &mut previous)?;
+        strict::node_flags(tree, &node, at)?;
+        nodes.push(node.extent());
     }
+    strict::layout(&leaf, &mut nodes, page_bytes)?;
     Ok(count as u64)
 }
 
