@@ -28,6 +28,13 @@ pub fn compile_preload(directory: &Path, name: &str, source: &str) -> PathBuf {
     compile(directory, name, source, &["-shared", "-fPIC", "-ldl"])
 }
 
+/// Compiles a library for `LD_PRELOAD` that kills its process before the call with the number in the variable `DIE_AT`.
+/// Only calls that change a file or directory count, from 0.
+#[cfg(target_os = "linux")]
+pub fn compile_die_at(directory: &Path) -> PathBuf {
+    compile_preload(directory, "die_at", include_str!("die_at.c"))
+}
+
 /// Checks that the header of the system's LMDB is installed. Writes temporary files to `directory`.
 pub fn probe_liblmdb(directory: &Path) -> Result<(), Missing> {
     match try_compile(directory, "probe", "#include <lmdb.h>\n", &["-E"]) {

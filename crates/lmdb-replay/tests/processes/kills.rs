@@ -25,7 +25,7 @@ pub(crate) fn kill_everywhere(
     check: impl Fn(&Path, usize),
     check_done: impl Fn(&Path, usize),
 ) {
-    let library = c::compile_preload(dir, "die_at", include_str!("../c/die_at.c"));
+    let library = c::compile_die_at(dir);
     let mut deaths = 0;
     for at in 0.. {
         let work = dir.join("work");

@@ -1,9 +1,8 @@
 //! `repair`: removes the corrupt part of a log.
 //!
 //! It keeps either the part before the first corruption, or the segments after the last one. The kept part stays byte
-//! for byte. Everything that is removed or rewritten is first copied to `quarantine/<n>/` and made durable there. If a
-//! repair is interrupted, it can be repeated. If it is interrupted after it has begun to remove files, truncations in
-//! those files can be lost, but no state.
+//! for byte. Everything that is removed or rewritten is first copied to `quarantine/<n>/` and made durable there. A file
+//! is only ever replaced by a rename. If a repair is interrupted at any call, the repeated repair gives the same log.
 //!
 //! Two things of the removed part are kept, because losing them is worse than losing entries. One is the newest
 //! readable value of each state slot: a vote must not be forgotten. The other is truncations: a truncated entry must
@@ -13,9 +12,8 @@
 use std::fs;
 use std::io::{self, Write};
 use std::ops::RangeBounds;
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
-
-use samestep_replay_traits::Index;
 
 use super::export::{sync_dir, write_synced};
 use super::{Failed, Outcome, Output, open_for_reading, survey};
@@ -25,14 +23,13 @@ use crate::cli::privacy::Privacy;
 use crate::disk::Disk;
 use crate::disk::read_only::ReadOnlyDisk;
 use crate::disk::std_fs::StdDisk;
-use crate::format::frame::{FrameHeader, FrameKey, Kind, NO_DURABLE_LSN};
-use crate::format::{BLOCK_BYTES, Meta, SegmentHeader, to_u64, to_usize, u32_at};
-use crate::id::{Lsn, SegmentId};
-use crate::log::append_frame;
+use crate::format::{BLOCK_BYTES, Meta};
+use crate::id::SegmentId;
 use crate::op::{FileName, Op};
-use crate::options::{Options, TailModel};
-use crate::verify::{Depth, FrameKind, QUARANTINE, SegmentImage, Summary};
+use crate::options::Options;
+use crate::verify::{Depth, QUARANTINE, SegmentImage, Summary};
 
+mod back;
 mod front;
 mod plan;
 
@@ -113,6 +110,10 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
         return Err(Failed::Refused(what.to_owned()));
     }
     if plan.cut == Cut::Nothing {
+        if lock.is_some() {
+            // An interrupted repair may have left it.
+            let _removed = fs::remove_file(args.dir.join(DRAFT));
+        }
         return Ok(Outcome::Sound);
     }
     let Some(lock) = lock else {
@@ -145,7 +146,7 @@ impl Source for SelfLocked {
 }
 
 /// The directory of a log that this process has locked. Opening the log in it keeps the lock. Otherwise, another
-/// process could open the log first, without the states and truncations that a repair still has to write.
+/// process could open the log first, and the repair would fail although it is complete.
 #[derive(Debug)]
 struct Locked(StdDisk);
 
@@ -171,57 +172,23 @@ fn lock(dir: &Path) -> Result<StdDisk, Failed> {
 
 /// Applies the plan, and returns the directory of the copies.
 fn apply(dir: &Path, lock: StdDisk, plan: &Plan, found: &Found) -> Result<PathBuf, Failed> {
-    let segments = match plan.cut {
-        Cut::Nothing => SegmentId::FIRST..,
-        Cut::Tail { segment } | Cut::At { segment, .. } => segment..,
+    let quarantine = match plan.cut {
+        Cut::Nothing => unreachable!("the caller must check that the plan changes the log"),
+        Cut::Tail { segment, offset } | Cut::At { segment, offset } => {
+            let quarantine = copy_to_quarantine(dir, segment..)?;
+            back::cut(dir, found, segment, offset)?;
+            quarantine
+        }
         Cut::Front { first, index } => {
             let quarantine = copy_to_quarantine(dir, ..first)?;
             front::cut(dir, found, first, index)?;
-            let (wal, _) = Wal::open_on(Locked(lock), Options::default()).map_err(Failed::Corrupt)?;
-            wal.close().map_err(|error| Failed::of_call(&error))?;
-            return Ok(quarantine);
+            quarantine
         }
     };
-    let quarantine = copy_to_quarantine(dir, segments)?;
-    let live_first = old_meta(dir).map(|old| old.live_first);
-    let mut first_gone = None;
-    if let Cut::At { segment, offset } = plan.cut {
-        cut(dir, found, segment, offset)?;
-        first_gone = first_truncated(found, segment, offset);
-    }
-    let options = Options { tail: TailModel::Evidence, ..Options::default() };
-    let (wal, _) = Wal::open_on(Locked(lock), options).map_err(Failed::Corrupt)?;
-    if let Some(from) = first_gone.filter(|from| *from < wal.next_index()) {
-        let first = wal.first_index().unwrap_or(wal.next_index());
-        wal.truncate_suffix(from.max(first)).map_err(|error| Failed::of_call(&error))?;
-    }
-    if let Some(first) = live_first.filter(|first| *first > wal.next_index()) {
-        // The log was cut among its pruned entries, so no other entry is left.
-        wal.restart_at(first).map_err(|error| Failed::of_call(&error))?;
-    }
-    for (&slot, record) in &found.states {
-        if wal.state(slot).as_ref() != Some(record) {
-            wal.put_state(slot, record).map_err(|error| Failed::of_call(&error))?;
-        }
-    }
+    // This proves that the log opens, and removes the segments that it no longer needs.
+    let (wal, _) = Wal::open_on(Locked(lock), Options::default()).map_err(Failed::Corrupt)?;
     wal.close().map_err(|error| Failed::of_call(&error))?;
     Ok(quarantine)
-}
-
-/// The lowest index that the removed part truncates, by a segment header or a truncate frame.
-fn first_truncated(found: &Found, segment: SegmentId, offset: u64) -> Option<Index> {
-    let mut lowest: Option<Index> = None;
-    for (&id, ends) in found.ends.range(segment..) {
-        let of_header = ends.header.as_ref().filter(|_| id > segment).map(|header| header.first_index);
-        let is_gone = |at: u64| id > segment || at >= offset;
-        let of_frames = ends
-            .frames
-            .iter()
-            .filter(|frame| frame.2 == FrameKind::Truncate && is_gone(frame.0))
-            .map(|frame| frame.3);
-        lowest = lowest.into_iter().chain(of_header).chain(of_frames).min();
-    }
-    lowest
 }
 
 /// Copies `wal.meta` and all files of `segments`.
@@ -261,120 +228,36 @@ fn files_of(dir: &Path, segments: &impl RangeBounds<SegmentId>) -> Result<Vec<(S
     Ok(files)
 }
 
-/// Truncates `segment` at `offset`, and removes all later segments. States that changed after `offset` are written
-/// there at once. So they are not lost if the process dies before the log is opened.
-fn cut(dir: &Path, found: &Found, segment: SegmentId, offset: u64) -> Result<(), Failed> {
-    let path = dir.join(FileName::Segment(segment).to_string());
-    let mut bytes = fs::read(&path)?;
-    let header = found.ends[&segment].header.clone().expect("the plan must choose a segment with a header");
-    bytes.truncate(to_usize(offset));
-    let last = found.ends[&segment].last_before(offset);
-    let mut chain = last.map_or(header.prev_chain, |at| u32_at(&bytes, to_usize(at)));
-    let key = FrameKey::new(header.log_id, segment);
-    for (&slot, state) in &found.states {
-        // The segment begins with copies of all older states. Some of them may be after `offset`.
-        if found.changes[&slot] < (segment, offset) && header.head_end <= offset {
-            continue;
-        }
-        let frame = FrameHeader {
-            payload_bytes: u32::try_from(state.payload.len()).expect("a state must have at most 64 KiB"),
-            index: state.index.get(),
-            aux: state.aux,
-            payload_crc: crc32fast::hash(&state.payload),
-            prev: chain,
-            durable_distance: NO_DURABLE_LSN,
-            kind: Kind::State,
-            flags: 0,
-            slot,
-        };
-        let at = to_u64(bytes.len());
-        chain = append_frame(&mut bytes, &key, at, &frame, &state.payload);
-    }
-    let end = to_u64(bytes.len());
-    let capacity = header.capacity.max(end);
-    bytes.resize(to_usize(capacity), 0);
-    let header = SegmentHeader { capacity, head_end: header.head_end.min(offset), ..header };
-    bytes[..BLOCK_BYTES].copy_from_slice(&header.encode());
-    let made = dir.join("repair.tmp");
-    write_synced(&made, &bytes)?;
-    fs::rename(&made, &path)?;
-    for (name, file) in files_of(dir, &(segment..))? {
-        if file != FileName::Meta && file != FileName::Segment(segment) {
-            fs::remove_file(dir.join(name))?;
-        }
-    }
-    sync_dir(dir)?;
-    let old = old_meta(dir);
-    let durable = Lsn::new(header.base_lsn.get() + end);
-    let lowest = found.ends.keys().next().copied().unwrap_or(segment);
-    let live_first = old.map_or(header.live_first, |old| old.live_first).max(header.live_first);
-    let meta = Meta {
-        log_id: header.log_id,
-        sequence: old.map_or(0, |old| (old.sequence + 2) & !1),
-        lowest: old.map_or(lowest, |old| old.lowest),
-        highest: segment,
-        // A log cannot begin after its end.
-        live_first: live_first.min(found.ends[&segment].next_index(header.first_index, offset)),
-        durable,
-    };
-    write_meta(dir, &meta)
-}
-
 fn old_meta(dir: &Path) -> Option<Meta> {
     let bytes = fs::read(dir.join(FileName::Meta.to_string())).unwrap_or_default();
     Meta::decode_best(bytes.get(..2 * BLOCK_BYTES).unwrap_or(&bytes)).best
 }
 
 /// Writes `meta`, whose sequence is even, into both slots, so that no old bound is left. When this returns, it is
-/// durable, and so are all earlier changes of file names.
+/// durable.
 fn write_meta(dir: &Path, meta: &Meta) -> Result<(), Failed> {
     let second = Meta { sequence: meta.sequence + 1, ..*meta };
     let both = [meta.encode(), second.encode()].concat();
-    write_synced(&dir.join(FileName::Meta.to_string()), &both)?;
-    sync_dir(dir)?;
-    Ok(())
+    replace(dir, &dir.join(FileName::Meta.to_string()), &both)
 }
 
-#[cfg(test)]
-mod tests {
-    #![expect(clippy::unwrap_used, reason = "a test may panic")]
-
-    use super::*;
-    use crate::id::LogId;
-    use crate::read::segment_index::StateRecord;
-
-    /// The process dies after the cut, before it opens the log. The second cut also removes the copies of older states,
-    /// with which the segment begins.
-    #[test]
-    fn a_cut_keeps_the_newest_states() {
-        // After two states and an entry, and before the first frame.
-        let cuts = [(SegmentId::FIRST, 4096 + 48 + 56 + 48, 2), (SegmentId::FIRST.next(), 4096, 3)];
-        for (segment, offset, next) in cuts {
-            let directory = tempfile::tempdir().unwrap();
-            let options = Options::create(LogId::new([7; 16])).segment_bytes(8192).force_rotate_every(4);
-            let (wal, _) = Wal::open(directory.path(), options).unwrap();
-            let state =
-                |payload: &[u8]| StateRecord { index: Index::new(1), aux: 2, payload: payload.to_vec() };
-            wal.put_state(1, &state(b"old vote")).unwrap();
-            wal.put_state(2, &state(b"not changed")).unwrap();
-            wal.append(b"kept").unwrap();
-            wal.append(b"dropped").unwrap();
-            wal.put_state(1, &state(b"newest vote")).unwrap();
-            wal.append(b"dropped, too").unwrap();
-            wal.close().unwrap();
-            let mut found = Found::default();
-            let take = |segment: SegmentImage, _: &Summary| {
-                found.take(&segment);
-                Ok(())
-            };
-            survey(&mut ReadOnlyDisk::new(directory.path()), Depth::Frames, take).unwrap();
-            assert_eq!(found.ends.len(), 2);
-            cut(directory.path(), &found, segment, offset).unwrap();
-            let (wal, report) = Wal::open(directory.path(), Options::default()).unwrap();
-            assert_eq!(report.outcome, crate::OpenOutcome::Clean);
-            assert_eq!(wal.next_index(), Index::new(next));
-            assert_eq!(wal.state(1), Some(state(b"newest vote")));
-            assert_eq!(wal.state(2), Some(state(b"not changed")));
+/// Replaces the file at `path` in `dir` atomically and durably. The new file has the owner and the mode of the old one.
+fn replace(dir: &Path, path: &Path, bytes: &[u8]) -> Result<(), Failed> {
+    let draft = dir.join(DRAFT);
+    let write = || -> io::Result<()> {
+        let mut file = fs::File::create(&draft)?;
+        if let Ok(old) = fs::metadata(path) {
+            file.set_permissions(old.permissions())?;
+            // Only root can give a file away. Another user who repairs the log becomes the owner.
+            let _owned = fchown(&file, Some(old.uid()), Some(old.gid()));
         }
-    }
+        file.write_all(bytes)?;
+        file.sync_all()
+    };
+    write().map_err(|source| Failed::Path { path: draft.clone(), source })?;
+    fs::rename(&draft, path)?;
+    Ok(sync_dir(dir)?)
 }
+
+/// The name of a file before it replaces another one.
+const DRAFT: &str = "repair.tmp";

@@ -9,6 +9,8 @@ use expect_test::{Expect, expect};
 use samestep_wal::{Index, Options, StateRecord, Wal};
 
 mod export;
+#[cfg(target_os = "linux")]
+mod killed_repair;
 mod repair;
 mod rights;
 

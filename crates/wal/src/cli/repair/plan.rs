@@ -26,6 +26,8 @@ pub(super) struct Found {
 pub(super) struct Ends {
     pub(super) header: Option<SegmentHeader>,
     pub(super) frames: Vec<(u64, u64, FrameKind, Index, bool)>,
+    /// The snapshot marks, by offset.
+    marks: BTreeMap<u64, StateRecord>,
     /// The end of the meaningful bytes.
     pub(super) end: u64,
 }
@@ -37,11 +39,17 @@ impl Found {
             HeaderRead::Valid(header) if segment.is_valid => Some(header),
             _ => None,
         };
-        for frame in segment.frames.iter().filter(|frame| frame.is_whole && frame.kind == FrameKind::State) {
-            let payload = segment.payload(frame).to_vec();
-            let record = StateRecord { index: frame.index, aux: frame.aux, payload };
-            if self.states.get(&frame.slot) != Some(&record) {
-                self.states.insert(frame.slot, record);
+        let mut marks = BTreeMap::new();
+        for frame in segment.frames.iter().filter(|frame| frame.is_whole) {
+            let record = || StateRecord {
+                index: frame.index,
+                aux: frame.aux,
+                payload: segment.payload(frame).to_vec(),
+            };
+            if frame.kind == FrameKind::Snapshot {
+                marks.insert(frame.offset, record());
+            } else if frame.kind == FrameKind::State && self.states.get(&frame.slot) != Some(&record()) {
+                self.states.insert(frame.slot, record());
                 self.changes.insert(frame.slot, (segment.id, frame.offset));
             }
         }
@@ -52,7 +60,8 @@ impl Found {
         let nonzero = to_u64(nonzero_len(&segment.bytes));
         let end =
             if segment.end > BLOCK_END { nonzero.min(segment.end.max(segment.proven)) } else { nonzero };
-        self.ends.insert(segment.id, Ends { header, frames: frames.collect(), end: end.max(BLOCK_END) });
+        self.ends
+            .insert(segment.id, Ends { header, frames: frames.collect(), marks, end: end.max(BLOCK_END) });
     }
 }
 
@@ -66,6 +75,15 @@ impl Ends {
     /// The offset of the last frame before `limit`.
     pub(super) fn last_before(&self, limit: u64) -> Option<u64> {
         self.frames.iter().map(|(at, ..)| *at).take_while(|at| *at < limit).last()
+    }
+
+    /// The last snapshot mark before `limit`, unless a truncation before `limit` has removed it.
+    pub(super) fn mark_before(&self, limit: u64) -> Option<&StateRecord> {
+        let (offset, mark) = self.marks.range(..limit).next_back()?;
+        let mut later = self.frames.iter().filter(|(at, ..)| (*offset..limit).contains(at));
+        let is_removed =
+            later.any(|(_, _, kind, from, _)| *kind == FrameKind::Truncate && *from <= mark.index);
+        (!is_removed).then_some(mark)
     }
 
     /// The index after the newest entry before `limit`. `first` is the segment's first index.
@@ -92,9 +110,10 @@ pub(super) struct Plan {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cut {
     Nothing,
-    /// The unproven tail of the newest segment. The next open drops it.
+    /// The unproven tail of the newest segment. It begins at `offset`.
     Tail {
         segment: SegmentId,
+        offset: u64,
     },
     /// Everything from this byte on.
     At {
@@ -114,8 +133,8 @@ pub(super) enum Cut {
 pub(super) struct CorruptOffsets {
     pub(super) first: Option<(SegmentId, u64)>,
     pub(super) last: Option<SegmentId>,
-    /// A tail of unknown origin, and its length in bytes.
-    pub(super) ambiguous: Option<(SegmentId, u64)>,
+    /// A tail of unknown origin, with its offset and its length in bytes.
+    pub(super) ambiguous: Option<(SegmentId, u64, u64)>,
 }
 
 impl CorruptOffsets {
@@ -128,8 +147,8 @@ impl CorruptOffsets {
                     corruptions.first = Some(corruptions.first.map_or(location, |first| first.min(location)));
                     corruptions.last = corruptions.last.max(Some(id));
                 }
-                (Problem::Ambiguous { bytes, .. }, Some(FileName::Segment(id))) => {
-                    corruptions.ambiguous = Some((id, *bytes));
+                (Problem::Ambiguous { offset, bytes }, Some(FileName::Segment(id))) => {
+                    corruptions.ambiguous = Some((id, *offset, *bytes));
                 }
                 _ => {
                     let advice = finding.advice();
@@ -150,8 +169,10 @@ impl Plan {
         newest: Option<&Self>,
     ) -> Result<Self, Failed> {
         let Some((segment, offset)) = corruptions.first else {
-            let cut = corruptions.ambiguous.map_or(Cut::Nothing, |(segment, _)| Cut::Tail { segment });
-            return Ok(Self { cut, bytes: corruptions.ambiguous.map_or(0, |(_, bytes)| bytes), entries: 0 });
+            let cut = corruptions
+                .ambiguous
+                .map_or(Cut::Nothing, |(segment, offset, _)| Cut::Tail { segment, offset });
+            return Ok(Self { cut, bytes: corruptions.ambiguous.map_or(0, |(.., bytes)| bytes), entries: 0 });
         };
         let (segment, offset) = whole_before(found, segment, offset, newest)?;
         let (mut bytes, mut entries) = (0, 0);
@@ -176,7 +197,7 @@ impl Plan {
     pub(super) fn print(&self, mut out: impl Write) -> io::Result<()> {
         match self.cut {
             Cut::Nothing => writeln!(out, "nothing to repair"),
-            Cut::Tail { segment } => {
+            Cut::Tail { segment, .. } => {
                 writeln!(out, "segment {segment}: {} unproven bytes at its end would be dropped", self.bytes)
             }
             Cut::At { segment, offset } => {

@@ -140,7 +140,7 @@ int fdatasync(int fd) {
 }
 "#;
 
-/// A service may open the log as soon as it is unlocked. It must find the newest state, which the repair stores last.
+/// A service may open the log as soon as it is unlocked. It must find the newest state.
 #[test]
 #[cfg(target_os = "linux")]
 fn a_log_stays_locked_until_its_repair_is_complete() {
@@ -400,7 +400,7 @@ fn an_ambiguous_tail_is_dropped_within_the_budget() {
     .assert_eq(&run(&dir, &["repair", "log", "--loss-budget", "128", "--apply"]));
     expect![[r#"
         exit 0
-        sound: 3 segments, 10 frames, 67117536 bytes
+        sound: 2 segments, 9 frames, 12480 bytes
     "#]]
     .assert_eq(&run(&dir, &["verify", "log"]));
 }
