@@ -52,8 +52,7 @@ jobs:
         mode: [--race, --asan]
     steps:
       - uses: actions/checkout@v6
-      - run: rustup toolchain install stable --profile minimal && rustup default stable
-      - run: rustup toolchain install nightly --profile minimal --component rust-src
+      - run: rustup toolchain install stable --profile minimal --component rust-src && rustup default stable
       - run: cargo xtask determinism ${{ matrix.mode }} --report report${{ matrix.mode }}.html
       # The planted race and the planted use after free, each by its sanitizer.
       - run: cargo test -p samestep-lane-runner --test sanitized

@@ -25,11 +25,11 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 360
     env:
-      # A hosted runner has no piers or histories, and refuses mounts to an ordinary user. `ci.yml` runs the sanitizers.
-      SAMESTEP_OPTIONAL: piers,histories,mount,nightly,root
+      # A hosted runner has no piers or histories, and refuses mounts to an ordinary user.
+      SAMESTEP_OPTIONAL: piers,histories,mount,root
     steps:
       - uses: actions/checkout@v6
-      - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy && rustup default stable
+      - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy,rust-src && rustup default stable
       - run: sudo apt-get update && sudo apt-get install --yes gdb liblmdb-dev qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross
       # `.ci/run` installs servers and tools with it.
       - uses: mamba-org/setup-micromamba@v2

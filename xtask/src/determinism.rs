@@ -275,7 +275,7 @@ mod tests {
         }
     }
 
-    /// A renamed lane would not be found, and only the sanitizer job on nightly would notice.
+    /// A renamed lane would not be found, and only the sanitizer job would notice.
     #[test]
     fn the_lanes_with_threads_are_lanes() {
         let lock = fs::read_to_string(root().join("determinism.lock")).unwrap();

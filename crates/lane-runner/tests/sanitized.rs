@@ -1,11 +1,11 @@
-//! Finds planted bugs that a hundred runs do not show, with the sanitizers of a nightly compiler. Building the standard
+//! Finds planted bugs that a hundred runs do not show, with the sanitizers. Building the standard
 //! library for a sanitizer takes longer than all other tests, so this target runs only if it is named.
 #![cfg(target_env = "gnu")]
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
-use samestep_test_support::{Capability, Missing, require, skip};
+use samestep_test_support::{Capability, skip};
 
 /// The fixture builds itself with the sanitizer, and the sanitizer reports the bug in the lane's own code.
 #[track_caller]
@@ -33,22 +33,15 @@ fn check_found(flag: &str, lane: &str, finding: &str) {
 
 #[test]
 fn race_is_caught() {
-    if !require!(nightly_sysroot()).join("lib/rustlib/src/rust/library/Cargo.lock").is_file() {
-        return skip(&Capability::Nightly.missing("the component rust-src is not installed"));
+    let sysroot = Command::new("rustc").args(["--print", "sysroot"]).output().unwrap().stdout;
+    let sysroot = Path::new(str::from_utf8(&sysroot).unwrap().trim());
+    if !sysroot.join("lib/rustlib/src/rust/library/Cargo.lock").is_file() {
+        return skip(&Capability::RustSource.missing("the component rust-src is not installed"));
     }
     check_found("--race", "planted/race", "SUMMARY: ThreadSanitizer: data race");
 }
 
 #[test]
 fn use_after_free_is_caught() {
-    require!(nightly_sysroot());
     check_found("--asan", "planted/use-after-free", "SUMMARY: AddressSanitizer: heap-use-after-free");
-}
-
-fn nightly_sysroot() -> Result<PathBuf, Missing> {
-    match Command::new("rustup").args(["run", "nightly", "rustc", "--print", "sysroot"]).output() {
-        Ok(output) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).trim().into()),
-        Ok(output) => Err(Capability::Nightly.missing(String::from_utf8_lossy(&output.stderr))),
-        Err(error) => Err(Capability::Nightly.missing(format_args!("cannot run rustup: {error}"))),
-    }
 }

@@ -49,8 +49,8 @@ capabilities! {
     LockedMemory = "locked-memory",
     /// The permission to mount a file system in a namespace.
     Mount = "mount",
-    /// A nightly compiler with the sources of the standard library.
-    Nightly = "nightly",
+    /// The sources of the standard library.
+    RustSource = "rust-src",
     /// Piers that Vere wrote, in the directory that `SAMESTEP_PIERS` names.
     Piers = "piers",
     /// The permission to give files to other users, and to become them.

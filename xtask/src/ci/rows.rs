@@ -4,7 +4,7 @@ use crate::ci::packages::{Package, Workspace};
 use crate::ci::row::{Filter, Mode, Row};
 use crate::ci::tools::{
     ACTIONLINT, ARM64_GCC, ARM64_STD, CHROMIUM, CLIPPY, DENY, GDB, GO, IMAGES, JAVA, LAST_RELEASE, LMDB,
-    MACOS_STD, MDBOOK, MIRI, NEXTEST, NIGHTLY, NIGHTLY_SOURCE, NODE, QEMU_USER, ROOTS, RUBY, RUSTFMT,
+    MACOS_STD, MDBOOK, MIRI, NEXTEST, NIGHTLY, NODE, QEMU_USER, ROOTS, RUBY, RUST_SOURCE, RUSTFMT,
     SEMVER_CHECKS, SERVERS, VALGRIND, WINDOWS_STD,
 };
 
@@ -269,8 +269,15 @@ pub(super) const ROWS: &[Row] = &[
         name: "race",
         commands: &["cargo xtask determinism --race=short"],
         only_in: Some(Mode::Long),
-        needs: &[NIGHTLY, NIGHTLY_SOURCE],
+        needs: &[RUST_SOURCE],
         ..LANES
+    },
+    Row {
+        name: "address-sanitizer",
+        commands: &["cargo xtask determinism --asan=tests"],
+        packages: |package| package.is_in(&["crates/lmdb-log", "crates/uring-rt"]),
+        only_in: Some(Mode::Long),
+        ..ROOT
     },
     Row {
         name: "sanitized",

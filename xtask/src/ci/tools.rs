@@ -133,10 +133,10 @@ pub(super) const NEXTEST: Tool = conda_forge!("cargo-nextest");
 
 pub(super) const CLIPPY: Tool = rustup!("clippy", "cargo clippy --version", "rustup component add clippy");
 pub(super) const RUSTFMT: Tool = rustup!("rustfmt", "rustfmt --version", "rustup component add rustfmt");
-pub(super) const NIGHTLY_SOURCE: Tool = rustup!(
+pub(super) const RUST_SOURCE: Tool = rustup!(
     "rust-src",
-    "test -f \"$(rustup run nightly rustc --print sysroot)\"/lib/rustlib/src/rust/library/Cargo.lock",
-    "rustup component add rust-src --toolchain nightly"
+    "test -f \"$(rustc --print sysroot)\"/lib/rustlib/src/rust/library/Cargo.lock",
+    "rustup component add rust-src"
 );
 
 pub(super) const ARM64_STD: Tool = rust_target!("aarch64-unknown-linux-gnu");

@@ -1,4 +1,4 @@
-//! Runs the lanes with a sanitizer of a nightly compiler, to find data races and invalid memory accesses.
+//! Runs the lanes with a sanitizer, to find data races and invalid memory accesses.
 //!
 //! First, a small program with a planted bug runs with the sanitizer, which must report it. Otherwise a sanitizer that
 //! finds nothing at all would look like success.
@@ -24,19 +24,17 @@ pub(crate) enum Sanitizer {
 impl Sanitizer {
     /// Checks that the sanitizer finds the planted bug, then builds and runs the lanes.
     pub(crate) fn run(self, project: &Project, forwarded: &Forwarded) -> Result<ExitCode, SanitizerError> {
-        let nightly = Nightly::find().ok_or(SanitizerError::NoNightly)?;
-        if self == Self::Thread && !nightly.has_source() {
-            return Err(SanitizerError::NoSource);
-        }
+        let mut toolchains =
+            [Channel::Nightly, Channel::Own].into_iter().filter_map(Toolchain::find).peekable();
+        toolchains.peek().ok_or(SanitizerError::NoCompiler)?;
+        let toolchain = toolchains.find(|toolchain| self == Self::Address || toolchain.has_source());
+        let toolchain = toolchain.ok_or(SanitizerError::NoSource)?;
         let dir = project.target.join(format!("sanitizer-{}", self.name()));
-        eprintln!(
-            "building a test program with a planted bug, and the lanes (nightly, {} sanitizer)",
-            self.name()
-        );
-        let flags = self.flags(&nightly, &project.root)?;
-        let report = self.check_planted(self.cargo(&nightly, &dir, &flags), &dir)?;
+        eprintln!("building a test program with a planted bug, and the lanes ({} sanitizer)", self.name());
+        let flags = self.flags(&toolchain, &project.root)?;
+        let report = self.check_planted(self.cargo(&toolchain, &dir, &flags), &dir)?;
         print(&format!("caught   a planted bug  {report}, as expected\n"));
-        let mut command = self.cargo(&nightly, &dir, &flags);
+        let mut command = self.cargo(&toolchain, &dir, &flags);
         command.arg("build").current_dir(&project.root);
         let Some(program) = project.build(&mut command, Stdio::inherit())? else {
             return Ok(ExitCode::from(2));
@@ -74,13 +72,13 @@ impl Sanitizer {
     }
 
     /// The project's compiler flags, followed by those of the sanitizer.
-    fn flags(self, nightly: &Nightly, root: &Path) -> io::Result<String> {
+    fn flags(self, toolchain: &Toolchain, root: &Path) -> io::Result<String> {
         // The flags do not affect the standard library unless it is built too. The compiler needs a flag to confirm
         // that this is accepted. Reports name source lines, even if the project's profile has no debug info and Cargo
         // would strip it.
         let sanitizer = format!("-Zsanitizer={}", self.name());
-        let mut cargo = rustup(&["cargo"]);
-        cargo.env("CARGO_BUILD_TARGET", &nightly.host);
+        let mut cargo = toolchain.channel.command("cargo");
+        cargo.env("CARGO_BUILD_TARGET", &toolchain.host);
         rustflags::extend(
             cargo,
             root,
@@ -88,16 +86,16 @@ impl Sanitizer {
         )
     }
 
-    /// A nightly cargo that builds with the sanitizer.
-    fn cargo(self, nightly: &Nightly, dir: &Path, flags: &str) -> Command {
-        let mut command = rustup(&["cargo"]);
+    /// A cargo that builds with the sanitizer.
+    fn cargo(self, toolchain: &Toolchain, dir: &Path, flags: &str) -> Command {
+        let mut command = toolchain.channel.command("cargo");
         if self == Self::Thread {
             // The sanitizer must see how locks and atomics of the standard library order threads. Otherwise it reports
             // every use of them as a race.
             command.arg("-Zbuild-std");
         }
         command.env(rustflags::KEY, flags).env("CARGO_TARGET_DIR", dir);
-        command.env("CARGO_BUILD_TARGET", &nightly.host);
+        command.env("CARGO_BUILD_TARGET", &toolchain.host);
         command
     }
 
@@ -127,23 +125,32 @@ impl Sanitizer {
     }
 }
 
-/// A nightly compiler.
+/// A compiler that accepts the unstable flags of the sanitizers.
 #[derive(Debug)]
-struct Nightly {
+struct Toolchain {
+    channel: Channel,
     /// The compiler's default target.
     host: String,
     sysroot: PathBuf,
 }
 
-impl Nightly {
-    fn find() -> Option<Self> {
+#[derive(Clone, Copy, Debug)]
+enum Channel {
+    /// The nightly toolchain of rustup. Its sanitizers support the most targets.
+    Nightly,
+    /// The project's own toolchain, even a stable one.
+    Own,
+}
+
+impl Toolchain {
+    fn find(channel: Channel) -> Option<Self> {
         let ask = |arguments: &[&str]| {
-            let output = rustup(&["rustc"]).args(arguments).output().ok()?;
+            let output = channel.command("rustc").args(arguments).output().ok()?;
             output.status.success().then(|| String::from_utf8(output.stdout).ok())?
         };
         let version = ask(&["-vV"])?;
         let host = version.lines().find_map(|line| line.strip_prefix("host: "))?.to_owned();
-        Some(Self { host, sysroot: PathBuf::from(ask(&["--print", "sysroot"])?.trim()) })
+        Some(Self { channel, host, sysroot: PathBuf::from(ask(&["--print", "sysroot"])?.trim()) })
     }
 
     fn has_source(&self) -> bool {
@@ -151,25 +158,30 @@ impl Nightly {
     }
 }
 
-/// Runs a program of the nightly toolchain, without the variables that an outer cargo has set.
-fn rustup(words: &[&str]) -> Command {
-    let mut command = Command::new("rustup");
-    command.args(["run", "nightly"]).args(words);
-    for key in ["CARGO", "RUSTC", "RUSTDOC", "RUSTUP_TOOLCHAIN"] {
-        command.env_remove(key);
+impl Channel {
+    /// Runs a program of this toolchain.
+    fn command(self, program: &str) -> Command {
+        if matches!(self, Self::Own) {
+            let mut command = Command::new(program);
+            command.env("RUSTC_BOOTSTRAP", "1");
+            return command;
+        }
+        let mut command = Command::new("rustup");
+        command.args(["run", "nightly", program]).env("RUSTUP_AUTO_INSTALL", "0");
+        // An outer cargo has set these for its own toolchain.
+        for key in ["CARGO", "RUSTC", "RUSTDOC", "RUSTUP_TOOLCHAIN"] {
+            command.env_remove(key);
+        }
+        command
     }
-    command
 }
 
 /// The reason that lanes did not run under a sanitizer.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SanitizerError {
-    #[error("sanitizers need a nightly compiler: run `rustup toolchain install nightly --profile minimal`")]
-    NoNightly,
-    #[error(
-        "--race needs the source of nightly's standard library: run `rustup component add rust-src --toolchain \
-         nightly`"
-    )]
+    #[error("a sanitizer needs a new build, but `rustc` cannot be run: put the Rust toolchain into `PATH`")]
+    NoCompiler,
+    #[error("--race needs the source of the standard library: run `rustup component add rust-src`")]
     NoSource,
     /// The sanitizer missed a planted bug, because the compiler or the machine does not support it.
     #[error(

@@ -143,10 +143,10 @@ pub(crate) struct RunArgs {
 /// Other ways to build the lanes. The last of these options wins.
 #[derive(Debug, Default, Args)]
 pub(crate) struct BuildArgs {
-    /// Build the lanes with ThreadSanitizer and run them: finds data races. Needs a nightly compiler with rust-src
+    /// Build the lanes with ThreadSanitizer and run them: finds data races. Needs the component rust-src
     #[arg(long, overrides_with_all = ["asan", "builds"], conflicts_with = "worker")]
     pub(crate) race: bool,
-    /// Build the lanes with AddressSanitizer and run them: finds invalid memory accesses. Needs a nightly compiler
+    /// Build the lanes with AddressSanitizer and run them: finds invalid memory accesses
     #[arg(long, overrides_with_all = ["race", "builds"], conflicts_with = "worker")]
     pub(crate) asan: bool,
     /// Build the lanes in five ways: release, debug, small size, this CPU, and aarch64 in an emulator. Compare all of
