@@ -300,3 +300,6 @@ type Resolve = fn() -> Option<Rc<dyn Simulator>>;
 
 static RESOLVE: OnceLock<Resolve> = OnceLock::new();
 static FALSE_CHECK_SINK: OnceLock<fn(FalseCheck<'_>)> = OnceLock::new();
+
+/// The message with which a contract case lets a detached task panic. A simulator must not fail the test for it.
+pub const UNJOINED_PANIC: &str = "the contract suite lets this task panic, and does not join it";

@@ -5,6 +5,7 @@ use std::future::pending;
 use std::rc::Rc;
 
 use super::{Case, Harness, Outcome, bounded, case, settle};
+use crate::simulator::UNJOINED_PANIC;
 use crate::{JoinError, JoinHandle, Providers, TaskProvider};
 
 /// The test cases for tasks. Pass them to [`check`](super::check).
@@ -144,7 +145,7 @@ async fn a_panic_ends_in_its_join_handle<P: Providers>(world: P) {
 }
 
 async fn a_panic_that_nobody_joins_leaves_the_others_alone<P: Providers>(world: P) {
-    drop(world.task().spawn("panics", async { panic!("nobody sees this") }));
+    drop(world.task().spawn("panics", async { panic!("{UNJOINED_PANIC}") }));
     settle(&world).await;
     let task = world.task().spawn("after", async { 1 });
     assert_eq!(bounded(&world, "the task after", task).await, Ok(1));

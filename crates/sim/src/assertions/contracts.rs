@@ -19,7 +19,7 @@ use crate::assertions::tally::AssertionStats;
 /// A check that was never executed is reported only if another check of the same module was executed, or if an
 /// executable has declared it.
 pub fn validate_assertion_contracts() -> Vec<String> {
-    current::with(|checks| violations(checks)).iter().map(ToString::to_string).collect()
+    current::with_verdict(|checks| violations(checks)).iter().map(ToString::to_string).collect()
 }
 
 /// A check that broke its rule in the runs so far. [`SiteKind`] lists the rules.

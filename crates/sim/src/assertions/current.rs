@@ -8,8 +8,9 @@ use crate::failure::Failure;
 use crate::kernel::NodeId;
 use crate::kernel::time::SimTime;
 use crate::random::choice::Choices;
+use crate::world::registry::{self, current};
 use crate::world::thread_random::get_current_sim_seed;
-use crate::world::{registry::current, try_enter};
+use crate::world::try_enter;
 
 /// Makes a table the current one of this thread until the scope is dropped. Scopes nest.
 #[must_use]
@@ -32,11 +33,19 @@ impl Drop for Scope {
 
 /// Calls `f` with the current table borrowed. `f` must not run code of the program.
 pub(crate) fn with<R>(f: impl FnOnce(&mut Checks) -> R) -> R {
-    let checks = SCOPES.with_borrow(|scopes| scopes.last().map(Rc::clone));
-    match checks {
+    let checks = SCOPES.try_with(|scopes| scopes.borrow().last().map(Rc::clone));
+    match checks.ok().flatten() {
         Some(checks) => f(&mut checks.borrow_mut()),
+        // The caller is the destructor of a thread-local, and the thread's table is gone.
+        None if OWN.try_with(|_| ()).is_err() => f(&mut Checks::default()),
         None => OWN.with_borrow_mut(f),
     }
+}
+
+/// Like [`with`], for a function that reports failed checks. The worlds of this thread then count them as seen.
+pub(crate) fn with_verdict<R>(f: impl FnOnce(&mut Checks) -> R) -> R {
+    registry::each(|core| core.mark_seen(|failure| matches!(failure, Failure::Check { .. })));
+    with(f)
 }
 
 /// Adds results to the thread's own table, where functions such as `get_assertion_results` find them after a run.

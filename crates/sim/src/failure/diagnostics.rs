@@ -18,6 +18,8 @@ pub(crate) struct Diagnostics {
     pub(crate) known: Known,
     #[serde(skip)]
     pub(crate) mask: Mask,
+    /// The call sites of the sleeps in plans of faults. Each has whether it ran to its end, or is part of a loop.
+    pub(crate) plan_sleeps: BTreeMap<String, bool>,
     /// The last error that each node handled itself.
     pub(crate) last_errors: BTreeMap<NodeId, String>,
     /// The nodes that have not ended in time, each with lines about its threads. Empty unless the events were kept.

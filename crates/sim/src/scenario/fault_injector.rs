@@ -1,6 +1,10 @@
 //! Planned faults, from a test or from an injector of [`SimulationBuilder`](crate::SimulationBuilder).
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fmt;
+use std::panic::Location;
+use std::rc::Rc;
 use std::time::Duration;
 
 use samestep_provider_traits::workload::Role;
@@ -33,6 +37,8 @@ pub trait FaultInjector {
 #[derive(Clone)]
 pub struct FaultContext {
     cluster: Cluster,
+    /// The call sites of this plan's sleeps that have returned, each with whether it needs no warning.
+    sleeps: Rc<RefCell<BTreeMap<&'static Location<'static>, bool>>>,
 }
 
 impl FaultContext {
@@ -40,7 +46,7 @@ impl FaultContext {
         if let Some(world) = cluster.world() {
             enter(world.shared.id, |core| core.programs.may_signal = true);
         }
-        Self { cluster }
+        Self { cluster, sleeps: Rc::default() }
     }
 
     /// All servers and clients.
@@ -72,13 +78,41 @@ impl FaultContext {
     ///
     /// A `duration` of zero counts as 1 ms. Otherwise, a plan that loops over drawn durations would block the world:
     /// shrinking a failure makes the numbers of [`Self::pick`] zero.
-    pub async fn sleep(&self, duration: Duration) -> bool {
-        if self.cluster.is_healed() {
-            // Waits a little: a plan that loops forever without waiting would block the world.
-            self.world().sleep(LATE_SLEEP).await;
-            return false;
+    ///
+    /// If a sleep runs to its end in no run of a search, the faults after it were never applied, and the report warns.
+    #[track_caller]
+    pub fn sleep(&self, duration: Duration) -> impl Future<Output = bool> {
+        let site = Location::caller();
+        async move {
+            if self.cluster.is_healed() {
+                self.note_sleep(site, false);
+                // Waits a little: a plan that loops forever without waiting would block the world.
+                self.world().sleep(LATE_SLEEP).await;
+                return false;
+            }
+            let duration = if duration.is_zero() { ZERO_SLEEP } else { duration };
+            let has_finished = self.cluster.faults_go_on_after(duration).await;
+            self.note_sleep(site, has_finished);
+            has_finished
         }
-        self.cluster.faults_go_on_after(if duration.is_zero() { ZERO_SLEEP } else { duration }).await
+    }
+
+    /// A plan that is back at a sleep which it has finished before loops, so it is meant to be cut short anywhere.
+    fn note_sleep(&self, site: &'static Location<'static>, has_finished: bool) {
+        let mut sleeps = self.sleeps.borrow_mut();
+        if sleeps.get(site) == Some(&true) {
+            if has_finished {
+                return;
+            }
+            sleeps.values_mut().for_each(|is_excused| *is_excused = true);
+        }
+        *sleeps.entry(site).or_default() |= has_finished;
+        let Some(world) = self.cluster.world() else { return };
+        enter(world.shared.id, |core| {
+            for (site, is_excused) in &*sleeps {
+                *core.diagnostics.plan_sleeps.entry(site.to_string()).or_default() |= is_excused;
+            }
+        });
     }
 
     /// Returns a number in `0..bound`, drawn per seed. Returns 0 if `bound` is 0. If a run fails, shrinking prefers the

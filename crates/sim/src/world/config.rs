@@ -147,6 +147,7 @@ impl WorldConfig {
             disks: Disks::new(self.storage),
             panics: Vec::new(),
             failures: Vec::new(),
+            unseen: std::cell::RefCell::default(),
             diagnostics: Diagnostics::default(),
             programs: Programs::default(),
             has_chaos: false,

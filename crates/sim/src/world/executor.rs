@@ -418,7 +418,7 @@ impl Shared {
                 let words = [u64::from(b'E'), task_that_ended.id.0, u64::from(panicked), 0];
                 core.kernel.record(words, || Traced::TaskEnded { panicked });
                 if let Some(payload) = &panic {
-                    core.panics.push(task_that_ended.panic(panic_message(&**payload)));
+                    core.record_panic(task_that_ended.panic(panic_message(&**payload)));
                 }
             }
             removed
@@ -452,7 +452,7 @@ impl Shared {
     fn drop_part<T>(&self, task: &Task, part: T) {
         if let Err(payload) = catch_unwind(AssertUnwindSafe(|| drop(part))) {
             let panic = task.panic(panic_message(&*payload));
-            self.core.borrow_mut().panics.push(panic);
+            self.core.borrow_mut().record_panic(panic);
         }
     }
 }

@@ -28,7 +28,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use samestep_provider_traits::simulator::{CallBudget, DueSleeps};
+use samestep_provider_traits::simulator::{CallBudget, DueSleeps, UNJOINED_PANIC};
 use samestep_provider_traits::{JoinError, JoinHandle};
 
 use crate::disk::{Disks, FaultBudget, StorageConfiguration};
@@ -84,6 +84,16 @@ pub use crate::world::weak_world::WeakSimWorld;
 /// world.run_until_empty();
 /// assert!(world.now() >= Duration::from_secs(3600));
 /// ```
+///
+/// # Failures
+///
+/// A false check such as [`assert_always!`](crate::assert_always), a panic of a task, and [`Self::fail`] are recorded,
+/// and the world goes on. Dropping the last handle then panics, unless the test has seen the failure before:
+///
+/// - [`Self::has_failed`] sees all failures so far.
+/// - [`Self::panics`] sees the panics, and awaiting a task sees its own.
+/// - [`validate_assertion_contracts`](crate::validate_assertion_contracts) and the other functions for the results of
+///   checks see the false checks.
 #[derive(Clone)]
 pub struct SimWorld {
     pub(crate) shared: Rc<Shared>,
@@ -112,6 +122,8 @@ pub(crate) struct WorldState {
     pub(crate) disks: Disks,
     pub(crate) panics: Vec<TaskPanic>,
     pub(crate) failures: Vec<Record>,
+    /// The failures and panics that the test has not asked for.
+    unseen: RefCell<Vec<Failure>>,
     pub(crate) diagnostics: Diagnostics,
     pub(crate) programs: Programs,
     /// Whether the test asked for faults. Without them, programs can rely on exact times.
@@ -382,7 +394,9 @@ impl SimWorld {
 
     /// The tasks that panicked, in the order of their panics.
     pub fn panics(&self) -> Vec<TaskPanic> {
-        self.shared.core.borrow().panics.clone()
+        let core = self.shared.core.borrow();
+        core.mark_seen(|failure| matches!(failure, Failure::Panic(_)));
+        core.panics.clone()
     }
 
     /// For each poll so far, the task that was polled. Empty unless the world keeps its events, see
@@ -430,6 +444,7 @@ impl SimWorld {
     /// Whether a task has panicked, or a failure was reported by a check or by [`Self::fail`].
     pub fn has_failed(&self) -> bool {
         let core = self.shared.core.borrow();
+        core.mark_seen(|_| true);
         !core.panics.is_empty() || !core.failures.is_empty()
     }
 
@@ -458,8 +473,21 @@ impl WorldState {
         let kind = xxhash_rust::xxh3::xxh3_64(failure.kind().as_bytes());
         let name = || failure.kind().to_owned();
         self.kernel.record([u64::from(b'!'), kind, 0, 0], || Traced::CheckFailed { name: name() });
+        self.unseen.get_mut().push(failure.clone());
         self.failures.push(record);
         self.has_promoted = true;
+    }
+
+    fn record_panic(&mut self, panic: TaskPanic) {
+        if panic.message != UNJOINED_PANIC {
+            self.unseen.get_mut().push(Failure::Panic(panic.clone()));
+        }
+        self.panics.push(panic);
+    }
+
+    /// Notes that the test has asked for the failures that `is_seen` accepts.
+    pub(crate) fn mark_seen(&self, is_seen: impl Fn(&Failure) -> bool) {
+        self.unseen.borrow_mut().retain(|failure| !is_seen(failure));
     }
 
     /// The random numbers of a boot, or of the test itself.
@@ -490,6 +518,14 @@ impl Drop for SimWorld {
         // The registry holds one reference, and this handle the other. Code that runs inside the world holds a third.
         if Rc::strong_count(&self.shared) == 2 && registry::with(self.shared.id, |_| ()).is_some() {
             self.shared.end();
+            let unseen = self.shared.core.borrow().unseen.take();
+            if let Some(failure) = unseen.first().filter(|_| !std::thread::panicking()) {
+                panic!(
+                    "the simulated world of seed {} has failed: {failure}\nIf the test expects this failure, call \
+                     `SimWorld::has_failed` before the world is dropped.",
+                    self.seed()
+                );
+            }
         }
     }
 }

@@ -40,6 +40,11 @@ pub(crate) fn with<R>(world: WorldId, body: impl FnOnce(&Shared) -> R) -> Option
     WORLDS.with(|worlds| Some(body(lookup(&worlds.borrow(), world)?)))
 }
 
+/// Calls `body` with each world of this thread. `body` must not run user code.
+pub(crate) fn each(body: impl Fn(&WorldState)) {
+    WORLDS.with(|worlds| worlds.borrow().iter().for_each(|shared| body(&shared.core.borrow())));
+}
+
 /// Records a note from a program in the current world, if there is one.
 pub(crate) fn note(name: &str, value: &str) {
     current()

@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker};
 use samestep_provider_traits::{JoinError, JoinHandle};
 
 use crate::failure::panic_hook::take_location;
-use crate::failure::{TaskPanic, TaskState};
+use crate::failure::{Failure, TaskPanic, TaskState};
 use crate::kernel::task_waker::TaskRef;
 use crate::kernel::trace::TaskId;
 use crate::kernel::{NodeId, Wait};
@@ -179,8 +179,13 @@ impl<T> SimJoinHandle<T> {
     }
 
     /// Takes the output, if the task has ended and the output was not taken before.
-    pub(crate) fn take(&mut self) -> Option<Result<T, JoinError>> {
-        self.join_state.state.borrow_mut().result.take()
+    pub(crate) fn take(&self) -> Option<Result<T, JoinError>> {
+        let result = self.join_state.state.borrow_mut().result.take();
+        if let (Some(Err(JoinError::Panicked { .. })), Some((task, id))) = (&result, self.task) {
+            let is_own = |failure: &Failure| matches!(failure, Failure::Panic(panic) if panic.task == id);
+            try_enter(task.world(), |core| core.mark_seen(is_own));
+        }
+        result
     }
 }
 
@@ -190,13 +195,10 @@ impl<T> Future for SimJoinHandle<T> {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         // Cloned before the borrow and dropped after it, because a waker may run user code.
         let waker = cx.waker().clone();
-        let old = {
-            let mut state = self.join_state.state.borrow_mut();
-            if let Some(result) = state.result.take() {
-                return Poll::Ready(result);
-            }
-            state.joiner.replace(waker)
-        };
+        if let Some(result) = self.take() {
+            return Poll::Ready(result);
+        }
+        let old = self.join_state.state.borrow_mut().joiner.replace(waker);
         drop(old);
         if let Some((task, id)) = self.task {
             try_enter(task.world(), |core| core.kernel.wait(Wait::Join { task: id }));

@@ -30,4 +30,5 @@ mod setters;
 mod storage_contract;
 mod supervision;
 mod timeline;
+mod unseen_failures;
 mod world;

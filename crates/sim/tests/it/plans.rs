@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use samestep_provider_traits::TcpListener;
-use samestep_sim::{Chaos, Check, CheckReport, Down, SimContext, Test};
+use samestep_sim::{Chaos, Check, CheckReport, Down, FaultContext, SimContext, Test};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -101,4 +101,54 @@ fn a_plan_is_notified_of_the_heal_and_can_check_the_final_state() {
 fn a_plan_runs_though_no_chaos_is_named() {
     let report = report(|test| test.inject("plan", |_| async { panic!("the plan ran") }));
     assert!(report.text().contains("the plan ran"), "{}", report.text());
+}
+
+/// The lines of the sleeps that the report of `plan` warns of, counted from `first_line`.
+fn cut_sleeps<F>(chaos_secs: Option<u64>, first_line: u32, plan: fn(FaultContext) -> F) -> Vec<u32>
+where
+    F: Future<Output = Result<(), Box<dyn Error>>> + 'static,
+{
+    let report = report(|test| {
+        chaos_secs.into_iter().for_each(|secs| test.chaos(Chaos::none().for_secs(secs)));
+        test.inject("plan", plan);
+        test.client("late", |context| async move {
+            context.sleep(100 * SECOND).await;
+            Ok(())
+        });
+    });
+    let text = report.text();
+    assert!(report.is_ok(), "{text}");
+    let warnings = text.lines().filter(|line| line.contains("warning: the sleep"));
+    let line_of = |warning: &str| {
+        assert!(warning.contains("for_secs"), "{warning}");
+        warning.split_once("plans.rs:").unwrap().1.split(':').next().unwrap().parse::<u32>().unwrap()
+    };
+    warnings.map(|warning| line_of(warning) - first_line).collect()
+}
+
+#[test]
+fn the_report_warns_of_each_sleep_that_no_run_finishes() {
+    let first_line = line!();
+    let script = |faults: FaultContext| async move {
+        for _ in 0..3 {
+            faults.sleep(SECOND).await;
+        }
+        faults.sleep(42 * SECOND).await;
+        faults.sleep(20 * SECOND).await;
+        Ok(())
+    };
+    assert_eq!(cut_sleeps(None, first_line, script), [5, 6]);
+    assert_eq!(cut_sleeps(Some(50), first_line, script), [6]);
+    assert_eq!(cut_sleeps(Some(70), first_line, script), [0_u32; 0]);
+}
+
+#[test]
+fn a_plan_that_loops_gets_no_warning() {
+    let plan = |faults: FaultContext| async move {
+        while faults.sleep(20 * SECOND).await {
+            faults.sleep(20 * SECOND).await;
+        }
+        Ok(())
+    };
+    assert_eq!(cut_sleeps(None, 0, plan), [0_u32; 0]);
 }

@@ -107,6 +107,7 @@ pub(crate) fn run_after(
         shard: prelude.as_ref().map_or((1, 1), |prelude| prelude.shard),
         cpu_time: Duration::ZERO,
         causes: Causes::default(),
+        plan_sleeps: BTreeMap::new(),
         fixes: saved::Fixes::new(prelude.as_ref().map(|it| &it.without_faults)),
         schedule: prelude.as_ref().map_or_else(
             || Schedule::new(plan.master_seed, plan.policy.shares, None, Lengths::default()),
@@ -119,6 +120,15 @@ pub(crate) fn run_after(
         campaign.explain_first_start_failures();
         campaign.complete_rates();
     });
+    for (site, _) in
+        campaign.plan_sleeps.iter().filter(|(_, is_excused)| !**is_excused && plan.only.is_none())
+    {
+        let warning = format!(
+            "the sleep at {site} was cut short in every run, so its plan never applied the faults after it: let the \
+             faults last longer with `test.chaos(Chaos::none().for_secs(..))`, and keep a client running until then"
+        );
+        campaign.report.warnings.insert(warning.clone(), warning);
+    }
     campaign.report
 }
 
@@ -142,6 +152,8 @@ struct Campaign<'a> {
     /// The CPU time of the runs so far, without shrinking.
     cpu_time: Duration,
     causes: Causes,
+    /// The sum of `Diagnostics::plan_sleeps` over all runs.
+    plan_sleeps: BTreeMap<String, bool>,
     fixes: saved::Fixes,
     schedule: Schedule,
 }
@@ -425,6 +437,9 @@ impl Campaign<'_> {
             self.take_evidence(summary.evidence, &report.diagnostics.known);
         }
         self.take_warnings(report.diagnostics.warnings, replay);
+        for (site, is_excused) in report.diagnostics.plan_sleeps {
+            *self.plan_sleeps.entry(site).or_default() |= is_excused;
+        }
         self.report.runs += 1;
         self.report.saved_runs += usize::from(is_saved);
         self.report.notes.extend(notes.into_iter().map(|text| NoteKind::Detail.note(text)));
