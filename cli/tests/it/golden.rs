@@ -1,6 +1,8 @@
 //! JSON reports, directories of failures, and replay lines that releases have written.
 
-use samestep_test_support::{c, require};
+use std::os::unix::fs::{MetadataExt, symlink};
+
+use samestep_test_support::{Missing, c, require};
 use serde_json::Value;
 
 use crate::project::Project;
@@ -57,14 +59,7 @@ fn released_shards_merge_and_their_failure_replays() {
 fn a_saved_failure_of_flaky_and_lines_with_delays_keep_their_runs() {
     let project = require!(Project::copy_of("tests/golden/flaky"));
     c::compile(&project.path(""), "bare", BARE, &BARE_FLAGS);
-    let (saved, report) = (project.read("regression.txt"), project.read("report.json"));
-    project.write("sim-failures/1/project.json", &project.read("project.json"));
-    for entry in saved.lines().chain(project.read("lines.txt").lines()) {
-        project.write("sim-failures/1/regression.txt", entry);
-        project.write("sim-failures/1/report.json", &report.replace(line_of(&saved), line_of(entry)));
-        project.expect("replay sim-failures/1", 1, "the child is late");
-        assert_same_run(&project, entry);
-    }
+    assert_failure_and_lines_repeat(&project, "the child is late");
 }
 
 #[test]
@@ -75,6 +70,169 @@ fn lines_with_a_late_operation_of_a_ring_keep_their_runs() {
         project.expect(&format!("replay '{}'", line_of(entry)), 1, "the fsync has overtaken its write");
         assert_same_run(&project, entry);
     }
+}
+
+#[test]
+fn a_saved_failure_and_lines_with_delays_of_an_early_client_keep_their_runs() {
+    let project = require!(project_with("early-client", "early_client"));
+    assert_failure_and_lines_repeat(&project, "the child is late");
+}
+
+#[test]
+fn a_saved_failure_and_lines_with_a_branch_point_keep_their_runs() {
+    let project = require!(project_with("branch-point", "interpreter"));
+    project.write("test_a.py", "");
+    assert_failure_and_lines_repeat(&project, "the child is late");
+}
+
+#[test]
+fn a_saved_failure_and_lines_with_late_clock_reads_keep_their_runs() {
+    let project = require!(project_with("clock-read", "clock_read"));
+    assert_failure_and_lines_repeat(&project, "the clock has advanced");
+}
+
+#[test]
+fn a_saved_failure_and_lines_of_the_strategy_orders_keep_their_runs() {
+    let project = require!(Project::copy_of("tests/golden/orders"));
+    assert_failure_and_lines_repeat(&project, "the total lacks an item");
+}
+
+#[test]
+fn a_saved_failure_and_a_line_with_the_end_of_a_ring_keep_their_runs() {
+    let project = require!(project_with("ring-end", "ring_end"));
+    assert_failure_and_lines_repeat(&project, "the file is locked");
+    let saved = project.read("regression.txt");
+    for (line, warns) in [(line_of(&saved).to_owned(), false), (line_of(&saved).replace("fix_v1", ""), true)]
+    {
+        let output = project.command(&format!("replay '{line}'")).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert_eq!(text.contains("meets a correction"), warns, "{text}");
+    }
+}
+
+#[test]
+fn regression_files_keep_their_runs_and_their_needs() {
+    for (case, cause, need) in [
+        ("order", "the child is early", "the order of threads"),
+        ("speed", "the machine is slow", "the speed of the machine"),
+        ("fraction", "the second is in its eighth tenth", "the fraction of the second"),
+        ("random_byte", "the byte is a multiple of 4", "random numbers"),
+        ("exact_timers", "the timer is exact", "timers that end on time"),
+    ] {
+        // A line of `flaky` needs the directory of a failure. This one has the same command.
+        let project = require!(project_with("clock-read", case));
+        let file = std::fs::read_to_string(format!("tests/golden/needs/{case}.txt")).unwrap();
+        assert_repeats_as_failure(&project, file.lines().last().unwrap(), cause);
+        project.write("sim-regressions/flaky/bare-e0ed9d03.txt", &file);
+        let text = project.expect("flaky --runs 1 --shrink 0 -- ./bare", 1, "(from the regression file)");
+        // Only the same run has the saved needs.
+        assert!(text.contains(&format!("depends on {need}")) || !is_root(&project), "{text}");
+    }
+}
+
+#[test]
+fn a_saved_count_of_tests_omits_empty_files() {
+    let project = require!(project_with("branch-point", "empty_file"));
+    write_failure(&project, &project.read("regression.txt"));
+    project.expect("replay sim-failures/1 --runs 0", 3, "only 1 of the search's 2 tests ran");
+}
+
+#[test]
+fn a_saved_failure_and_a_regression_file_keep_their_binary_of_cargo() {
+    let project = require!(Project::copy_of("tests/golden/cargo"));
+    symlink("/bin/sh", project.path("cargo")).unwrap();
+    std::fs::create_dir_all(project.path("target/debug/deps")).unwrap();
+    compile_case(&project, "target/debug/deps/late-ffff", &["-DCASE=libtest"]);
+    compile_case(&project, "target/debug/deps/late-0000", &["-DCASE=libtest", "-DFIXED"]);
+    assert_repeats_as_failure(&project, &project.read("regression.txt"), "the child is late");
+    project.write("sim-regressions/flaky/late-bdf3a7a2.txt", &project.read("late-bdf3a7a2.txt"));
+    project.expect("flaky --runs 1 --shrink 0 -- ./cargo test --tests", 1, "(from the regression file)");
+}
+
+#[test]
+fn a_saved_line_keeps_the_other_causes_of_its_search() {
+    let project = require!(project_with("causes", "service"));
+    let file = project.read("compose.txt");
+    let entries: Vec<&str> = file.lines().skip(1).collect();
+    for (entry, cause) in [(entries[0], "the invoice is wrong"), (entries[1], "the order is lost")] {
+        project.expect(&format!("replay '{entry}'"), 1, cause);
+        assert_same_run(&project, entry);
+    }
+    compile_case(&project, "bare", &["-DCASE=service", "-DFIXED"]);
+    project.expect(&format!("replay '{}' --runs 4", entries[1]), 0, "which the same search found");
+}
+
+#[test]
+fn a_report_of_flaky_keeps_its_tests_branched_runs_and_strategies() {
+    let project = require!(project_with("branch-point", "interpreter"));
+    project.write("test_a.py", "");
+    project.expect("merge search.json", 0, "1 run began at the start of the command");
+    project.expect("merge search.json", 0, "2 tests passed, 1 skipped");
+    project.expect("flaky --jobs 1 --runs 8 --delay 1ms --report new.json -- ./bare", 0, "PASSED");
+    let [golden, new] = ["search.json", "new.json"].map(|name| json_of(&project, name));
+    assert_shape(&golden, &new, "search.json");
+    assert_eq!(new["tests"], golden["tests"]);
+    assert!(new["strategies"].as_array().unwrap().iter().any(|it| it["name"] == "orders"), "{new}");
+}
+
+#[test]
+fn reports_keep_their_outage_wordings_and_kind_of_reason() {
+    let project = require!(project_with("evidence", "service"));
+    for (name, arguments, code, text) in [
+        ("pass.json", "--runs 4", 0, "The longest outage lasted 2.1 s"),
+        ("inconclusive.json", "-f idle.yaml --runs 2", 3, "nothing was checked"),
+    ] {
+        project.expect(&format!("merge {name}"), code, text);
+        project.expect(&format!("test --jobs 1 {arguments} --report new.json"), code, "");
+        let [golden, new] = [name, "new.json"].map(|it| json_of(&project, it));
+        assert_shape(&golden, &new, name);
+        assert_eq!(new["reason_kind"], golden["reason_kind"]);
+    }
+}
+
+/// Copies a directory of golden files, and compiles a case of `bare-cases.c` to `bare`.
+fn project_with(directory: &str, case: &str) -> Result<Project, Missing> {
+    let project = Project::copy_of(&format!("tests/golden/{directory}"))?;
+    compile_case(&project, "bare", &[&format!("-DCASE={case}")]);
+    Ok(project)
+}
+
+fn compile_case(project: &Project, name: &str, macros: &[&str]) {
+    c::compile(&project.path(""), name, BARE_CASES, &[&BARE_FLAGS[..], macros].concat());
+}
+
+fn json_of(project: &Project, name: &str) -> Value {
+    serde_json::from_str(&project.read(name)).unwrap()
+}
+
+#[track_caller]
+fn assert_failure_and_lines_repeat(project: &Project, cause: &str) {
+    for entry in project.read("regression.txt").lines().chain(project.read("lines.txt").lines()) {
+        assert_repeats_as_failure(project, entry, cause);
+    }
+}
+
+#[track_caller]
+fn assert_repeats_as_failure(project: &Project, entry: &str, cause: &str) {
+    write_failure(project, entry);
+    project.expect("replay sim-failures/1", 1, cause);
+    if is_root(project) || json_of(project, "project.json")["flaky"].is_null() {
+        assert_same_run(project, entry);
+    }
+}
+
+/// `flaky` runs its command as the current user, and root has recorded the lines. The run of any other user has further events
+/// at its start, and its hash depends on the path of the project.
+fn is_root(project: &Project) -> bool {
+    project.path("").metadata().unwrap().uid() == 0
+}
+
+/// Writes the project's saved failure to `sim-failures/1`, with `entry` in place of its own line.
+fn write_failure(project: &Project, entry: &str) {
+    let (saved, report) = (project.read("regression.txt"), project.read("report.json"));
+    project.write("sim-failures/1/project.json", &project.read("project.json"));
+    project.write("sim-failures/1/regression.txt", entry);
+    project.write("sim-failures/1/report.json", &report.replace(line_of(&saved), line_of(entry)));
 }
 
 /// The replay line in a line of a regression file.
@@ -113,4 +271,5 @@ fn assert_shape(golden: &Value, new: &Value, path: &str) {
 }
 
 const BARE: &str = include_str!("../bare.c");
+const BARE_CASES: &str = include_str!("../bare-cases.c");
 const BARE_FLAGS: [&str; 3] = ["-static", "-nostdlib", "-fno-stack-protector"];
