@@ -115,7 +115,7 @@ pub(crate) struct SearchArgs {
     /// Runs for shrinking each cause, or a real time for all, such as 2m; 0 turns it off
     #[arg(long, value_name = "RUNS|TIME", value_parser = shrink_budget, default_value = "48")]
     pub(crate) shrink: ShrinkBudget,
-    /// Repeat one in this many runs from its start, to check determinism and the snapshots [default: 16, or 128 for a flaky test of an interpreter]
+    /// Repeat one in this many runs from its start, to check determinism and the snapshots [default: 16]
     #[arg(long, value_name = "COUNT")]
     pub(crate) repeat_every: Option<NonZeroU64>,
     /// Stop at the first failure
@@ -315,7 +315,8 @@ changed, it lists the calls since its last sync. --exec boots the service first,
 --export, --strace and --gdb do not change the run. gdb shows the thread that runs, and can only read. A breakpoint applies \
 to each process of the program, also after a restart.
 
-The directory of a failure records the Compose files and profiles of its search, so you need not name them again. If a saved failure passes, a plain replay makes a short search, and then similar runs, \
-which have the same kinds of faults at other moments. --runs 0 and --logs repeat only the saved run. \
+The directory of a failure records the Compose files and profiles of its search, so you need not name them again. If the saved run of a Compose file passes, a plain replay makes a short search, and then similar runs, \
+which have the same kinds of faults at other moments. After `samestep flaky`, it makes only similar runs. After `samestep crash`, it repeats only the saved crash, \
+so search again to check a fix. --runs 0 and --logs repeat only the saved run. \
 The exit code is 1 if a run fails, 0 if all pass, and 3 if one is abandoned. With --export, it is 0. With \
 --exec and --gdb, it is that of the command or of gdb.";

@@ -12,6 +12,7 @@ use super::{SearchArgs, duration};
     after_help = HELP,
     mut_arg("runs", |it| it.default_value("256")),
     mut_arg("shrink", |it| it.default_value("200").help("Runs for shrinking the failure, or a real time such as 2m; 0 turns it off")),
+    mut_arg("repeat_every", |it| it.help("Repeat one in this many runs from its start, to check determinism and the snapshots [default: 16, or 128 if the runs skip the start-up of the test runner]")),
     mut_arg("fail_fast", |it| it.hide(true)),
     mut_arg("strict", |it| it.hide(true)),
     mut_arg("verbose", |it| it.help("Also print statistics")),
