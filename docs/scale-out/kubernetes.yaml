@@ -1,4 +1,5 @@
 # One determinism check as an indexed Job of Kubernetes, with one shard per pod.
+# This file has not run on Kubernetes. Only the container's script was tried, by try-kubernetes.
 #
 # The image must contain `sh`, the lane binary at /samestep-lanes and `determinism.lock` in /work. All pods must be
 # able to write to the volume (ReadWriteMany). When the Job has ended, merge the reports where the volume is mounted:

@@ -9,6 +9,7 @@
 # On a system with several clusters, `--parsable` prints the job number, a semicolon and the name of the cluster.
 # Submit the array in the directory of `determinism.lock`. $OUT must be on a file system that all nodes can write. To
 # change the size of the array, use `sbatch --array=1-16`: the tasks read it.
+# This script and its merge were tried only with Slurm on one machine, by try-slurm.
 #SBATCH --job-name=determinism
 #SBATCH --array=1-4
 #SBATCH --cpus-per-task=1

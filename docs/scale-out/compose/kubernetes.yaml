@@ -1,4 +1,5 @@
 # A search as an indexed Job, with one shard per pod, and a Job that merges. Neither needs a privilege.
+# This file has not run on Kubernetes. Only the scripts of its containers were tried, in a shell.
 #
 # Build the image with cli/Dockerfile. All pods must be able to write to the volume (ReadWriteMany). Each night, run
 # `save-images`, and replace two directories of the volume: `samestep-inputs`, and `project` with a copy of the project without
