@@ -139,6 +139,7 @@ fn change_without_a_namespace_fails_the_check() {
     let ran = check(&project, NO_NAMESPACES, "", "echo 22 >$P/data");
     ran.check(1, &[]);
     let has_landlock = !ran.stderr.contains("no Landlock");
+    assert_eq!(ran.stderr.contains("allow user namespaces"), has_landlock, "{}", ran.stderr);
     assert_eq!(project.shell("cat data").stdout, if has_landlock { "1\n" } else { "22\n" });
     check(&project, NO_NAMESPACES, "--bless", "chmod +x $P/data")
         .check(1, &["changed the original ", "project/data", "was NOT written"]);

@@ -145,6 +145,9 @@ fn check_subject(mut subject: Subject, mut runs: Runs) -> Result<CheckOutcome, B
     };
     let outcome = check::compare(vec![&lane], &args, setup)?;
 
+    if outcome == CheckOutcome::Failed && is_read_only(lane.guard()) {
+        note(READ_ONLY_REMEDY);
+    }
     // A failed check has named its own changes.
     if outcome == CheckOutcome::Passed
         && let Some(path) =
@@ -252,7 +255,7 @@ fn print_notes(project: &Project, listing: &Listing, input: &Input, guard: Guard
         note(
             "this machine has no mount namespaces and no Landlock: a run that changes the original fails afterwards",
         );
-    } else if !guard.shows_copy() {
+    } else if is_read_only(guard) {
         note(
             "this machine allows no mount namespace, so the original and its parent directories are read-only in a run",
         );
@@ -265,8 +268,15 @@ fn print_notes(project: &Project, listing: &Listing, input: &Input, guard: Guard
     }
 }
 
+fn is_read_only(guard: Guard) -> bool {
+    guard != Guard::Watch && !guard.shows_copy()
+}
+
 fn note(text: &str) {
     eprintln!("note: {}", escape_controls(text));
 }
 
+const READ_ONLY_REMEDY: &str = "if the command failed with \"Permission denied\", it may have written to the original or to one of \
+    its parent directories. To give it a copy there, allow user namespaces: on Ubuntu, run \
+    `sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0`, and start a container with `--privileged`";
 const SLUG_BYTES_MAX: usize = 60;
