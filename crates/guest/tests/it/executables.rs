@@ -10,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 use std::{fs, thread};
 
 use samestep_guest::{Program, RunError};
-use samestep_test_support::{child, require};
+use samestep_test_support::{c, child, require};
 
 use crate::node::{itself, run, support};
 use crate::raw;
@@ -31,6 +31,29 @@ pub(crate) fn output(seed: u64, program: Program) -> Vec<String> {
 
 pub(crate) fn failure(program: Program) -> String {
     run(1, program).0.expect_err("the program fails").to_string()
+}
+
+/// A library takes an address of sanitizers in the first starts of the server, as randomization can.
+#[test]
+fn the_server_starts_again_until_the_addresses_of_sanitizers_are_free() {
+    const OCCUPY: &str = r#"
+        #include <stdlib.h>
+        #include <sys/mman.h>
+        __attribute__((constructor)) static void occupy(void) {
+            char *starts = getenv("SAMESTEP_GUEST_SERVER");
+            if (starts && atoi(starts) < 6) mmap((void *)0x610000000000, 1, 0, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+        }"#;
+    const RESERVE: &str = "#include <sys/mman.h>
+        int main(void) {
+            return mmap((void *)0x600000000000, 1, 0, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED, -1, 0) == MAP_FAILED;
+        }";
+    child::enter(|| _ = output(1, Program::executable(fs::canonicalize("reserve").unwrap())));
+    require!(support());
+    let directory = tempfile::tempdir().unwrap();
+    c::compile(directory.path(), "reserve", RESERVE, &[]);
+    let library = c::compile_preload(directory.path(), "occupy", OCCUPY);
+    let child = child::command().current_dir(&directory).env("LD_PRELOAD", library).output().unwrap();
+    assert!(child.status.success(), "{}", String::from_utf8_lossy(&child.stderr));
 }
 
 #[test]

@@ -100,6 +100,12 @@ impl Limits {
             Shortage::Processes => ("processes", "`ulimit -u` or `pids.max`"),
             Shortage::Memory => ("memory", "`ulimit -d` or `vm.max_map_count`"),
             Shortage::Descriptors => ("file descriptors", "`ulimit -n`"),
+            Shortage::Addresses => {
+                return self.abandon(
+                    "needed addresses for a sanitizer at which the simulator's own process has memory. Allow `personality` in \
+                     the container's seccomp profile, or run `sysctl vm.mmap_rnd_bits=28` on its host",
+                );
+            }
         };
         self.abandon(&format!(
             "needed more {resource} than the host allows. Look for a leak, raise {limits}, or {}",

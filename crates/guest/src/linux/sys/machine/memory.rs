@@ -137,25 +137,27 @@ pub(in crate::linux::sys) unsafe fn map(mut request: Request, source: Option<Sou
 
 /// Allows the range of [`AddressSpace::FIXED`] that contains these pages, if there is one.
 ///
-/// A host that randomizes addresses widely can have put the simulator's own code there. That ends the node, as a shortage
-/// of memory does.
+/// The server has tried to keep its own code away from these ranges. If it has failed, the node ends.
 fn open_fixed_range(pages: &Range<u64>) -> Result<(), Errno> {
     let mut are_open = ARE_OPEN.get();
     for (range, is_open) in AddressSpace::FIXED.iter().zip(&mut are_open) {
         if !*is_open && is_within(pages, range) {
-            let flags =
-                libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE | libc::MAP_FIXED_NOREPLACE;
-            let arguments = [range.start, range.end - range.start, 0, flags.cast_unsigned().into(), u64::MAX];
-            // SAFETY: the flags refuse a range that is in use.
-            unsafe { forward_to_host(libc::SYS_mmap, &arguments) }
-                .map_err(|_| super::shortage::screen(libc::ENOMEM))?;
-            // SAFETY: the mapping is new, and nothing uses it.
-            unsafe { forward_to_host(libc::SYS_munmap, &arguments[..2]) }?;
+            probe(range).map_err(super::shortage::screen_fixed_range)?;
             *is_open = true;
         }
     }
     ARE_OPEN.set(are_open);
     Ok(())
+}
+
+/// Fails with `EEXIST` if this process of the machine has memory in a range.
+pub(in crate::linux::sys) fn probe(range: &Range<u64>) -> Result<(), Errno> {
+    let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE | libc::MAP_FIXED_NOREPLACE;
+    let arguments = [range.start, range.end - range.start, 0, flags.cast_unsigned().into(), u64::MAX];
+    // SAFETY: the flags refuse a range that is in use.
+    unsafe { forward_to_host(libc::SYS_mmap, &arguments) }?;
+    // SAFETY: the mapping is new, and nothing uses it.
+    unsafe { forward_to_host(libc::SYS_munmap, &arguments[..2]) }.map(drop)
 }
 
 /// Removes all memory of the executable that this process of the machine has run, or is a copy of.

@@ -8,6 +8,8 @@ pub(crate) enum Shortage {
     Processes = 112,
     Memory,
     Descriptors,
+    /// The simulator's own process has memory where a sanitizer needs its own.
+    Addresses,
 }
 
 impl Shortage {
@@ -22,12 +24,23 @@ impl Shortage {
     }
 
     pub(crate) fn of_exit_code(code: i32) -> Option<Self> {
-        [Self::Processes, Self::Memory, Self::Descriptors].into_iter().find(|it| *it as i32 == code)
+        [Self::Processes, Self::Memory, Self::Descriptors, Self::Addresses]
+            .into_iter()
+            .find(|it| *it as i32 == code)
     }
 }
 
 /// Returns an error of the host, unless it is a shortage.
 pub(in crate::linux::sys) fn screen(errno: Errno) -> Errno {
+    Shortage::of_errno(errno).map_or(errno, |shortage| end(shortage))
+}
+
+/// The same for an error of the host in a range of fixed addresses.
+pub(super) fn screen_fixed_range(errno: Errno) -> Errno {
+    end(if errno == libc::EEXIST { Shortage::Addresses } else { Shortage::Memory })
+}
+
+fn end(shortage: Shortage) -> ! {
     // SAFETY: _exit(2) has no conditions.
-    Shortage::of_errno(errno).map_or(errno, |shortage| unsafe { libc::_exit(shortage as i32) })
+    unsafe { libc::_exit(shortage as i32) }
 }

@@ -23,8 +23,10 @@ use rustix::process::{
     set_child_subreaper, waitid, waitpgid, waitpid,
 };
 
+use super::machine::memory;
 use super::startup::{self, Constructor};
 use super::{auxv, image};
+use crate::linux::kernel::AddressSpace;
 use crate::linux::link::PipeEnds;
 pub(crate) use support::check_dispatch;
 
@@ -59,6 +61,8 @@ impl Request {
 
 /// Set in the environment of the server. Its value counts the starts.
 pub(crate) const SERVER_VARIABLE: &str = "SAMESTEP_GUEST_SERVER";
+/// With `vm.mmap_rnd_bits=32`, 5 of 16 starts put the binary into the range of a sanitizer.
+const STARTS_MAX: u32 = 20;
 /// A binary without the server's constructor would run its tests again. It refuses this argument instead.
 pub(crate) const SERVER_ARGUMENT: &str = "--samestep-guest-server";
 
@@ -78,8 +82,14 @@ extern "C" fn before_main(_: c_int, _: *mut *mut c_char, environment: *mut *mut 
     stack_limit::extend_main_stack();
     #[expect(clippy::disallowed_methods, reason = "the launcher sets this variable, and no program sees it")]
     let Some(starts) = env::var_os(SERVER_VARIABLE) else { return };
-    if starts == "1" {
-        restart_with_fixed_addresses();
+    let starts = starts.to_str().and_then(|text| text.parse().ok()).unwrap_or(STARTS_MAX);
+    // If a container forbids fixed addresses, each start has other ones.
+    if (starts == 1 && fix_addresses()) || (starts < STARTS_MAX && !are_fixed_ranges_free()) {
+        let mut command = Command::new("/proc/self/exe");
+        let error = command.arg(SERVER_ARGUMENT).env(SERVER_VARIABLE, (starts + 1).to_string()).exec();
+        eprintln!(
+            "samestep-guest: addresses may differ between runs, as this binary cannot restart itself: {error}"
+        );
     }
     // SAFETY: the C library passes the environment that Linux made, and no thread has started yet.
     unsafe { auxv::replace_vdso(environment) };
@@ -96,15 +106,15 @@ fn later_constructors() -> &'static [Constructor] {
     &all[index(&raw const BEFORE_MAIN) + 1..]
 }
 
-/// Makes the addresses of statics, stacks and libraries the same in each run.
-fn restart_with_fixed_addresses() {
+/// Makes the addresses of statics, stacks and libraries the same in each run. Returns whether that needs a restart.
+fn fix_addresses() -> bool {
     let has_new_limit = stack_limit::reset();
-    if disable_randomized_addresses() || has_new_limit {
-        let error = Command::new("/proc/self/exe").arg(SERVER_ARGUMENT).env(SERVER_VARIABLE, "2").exec();
-        eprintln!(
-            "samestep-guest: addresses may differ between runs, as this binary cannot restart itself: {error}"
-        );
-    }
+    disable_randomized_addresses() || has_new_limit
+}
+
+/// Whether this process has no memory where sanitizers need theirs.
+fn are_fixed_ranges_free() -> bool {
+    AddressSpace::FIXED.iter().all(|range| memory::probe(range) != Err(libc::EEXIST))
 }
 
 /// Returns whether it has succeeded. Containers may refuse this.
