@@ -228,6 +228,15 @@ fn a_test_of_go_is_built_on_the_host_and_skipping_it_is_no_fix() {
     project.expect("replay sim-failures/1", 3, "no test ran");
 }
 
+#[test]
+fn a_loop_of_go_around_select_lets_goroutines_and_the_clock_go_on() {
+    require!(installed("go"));
+    let project = require!(Project::new(""));
+    project.write("go.mod", "module late\n");
+    project.write("late_test.go", POLLING_GO_TEST);
+    project.expect("flaky --runs 1 -- go test -vet=off", 0, "PASSED");
+}
+
 pub(crate) fn project_with(source: &str) -> Result<Project, Missing> {
     let project = Project::new(COMPOSE)?;
     compile(&project, source);
@@ -306,5 +315,24 @@ func TestDone(t *testing.T) {
     go func() { done <- os.Mkdir("up", 0700) }()
     time.Sleep(time.Millisecond)
     if len(done) == 0 { t.Fatal("the worker is late") }
+}
+"#;
+
+const POLLING_GO_TEST: &str = r#"
+package late
+import ("runtime"; "testing"; "time")
+func TestPoll(t *testing.T) {
+    for _, threads := range []int{2, 1} {
+        runtime.GOMAXPROCS(threads)
+        jobs, quit := make(chan int), make(chan int)
+        go func() { time.Sleep(time.Millisecond); jobs <- 1 }()
+        for rounds, isDone := 0, false; !isDone; rounds++ {
+            select {
+            case <-jobs: isDone = true
+            case quit <- rounds: t.Fatal("nobody receives this")
+            default:
+            }
+        }
+    }
 }
 "#;

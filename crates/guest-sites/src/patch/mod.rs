@@ -19,6 +19,7 @@ pub mod random;
 mod reachable;
 pub mod sanitizer;
 mod scan;
+pub mod select;
 pub mod stub;
 mod symbols;
 mod sys;

@@ -8,12 +8,13 @@ use object::read::elf::ElfFile64;
 use object::{LittleEndian, Object, ObjectSection, SectionKind};
 
 use super::binary::{Binary, Section};
+use super::select;
 use super::sys::{Pair, find_pair};
 
 /// The findings about one file.
 #[derive(Debug, Default)]
 pub struct RandomSites {
-    /// The sorted offsets in the file of the bytes to [patch](patched).
+    /// The sorted offsets in the file of the bytes to [patch](patched), with those of [`select`].
     pub offsets: Vec<u64>,
     /// Whether the file may have an `rdrand` or `rdseed` that cannot be patched safely.
     pub has_others: bool,
@@ -26,7 +27,11 @@ pub const PATCHED_CPUID: [u8; 2] = [0x0F, 0x04];
 
 /// The replacement for the byte at one of the [offsets](RandomSites::offsets).
 pub const fn patched(byte: u8) -> u8 {
-    if byte == CPUID[1] { PATCHED_CPUID[1] } else { UD1 }
+    match byte {
+        _ if byte == CPUID[1] => PATCHED_CPUID[1],
+        _ if byte == select::CLEAR[1] => select::PATCHED_CLEAR[1],
+        _ => UD1,
+    }
 }
 
 impl RandomSites {
@@ -58,6 +63,7 @@ impl RandomSites {
         }
         let has_random = !sites.offsets.is_empty();
         sites.offsets.extend(cpuids);
+        sites.offsets.extend(select::find(&elf).unwrap_or_default());
         sites.offsets.sort_unstable();
         if !sites.offsets.is_empty() && hashes_own_code(file) {
             return Self { offsets: Vec::new(), has_others: sites.has_others || has_random };

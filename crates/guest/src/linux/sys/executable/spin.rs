@@ -322,8 +322,8 @@ const WRITES_MAX: usize = 64;
 /// Enough for rounds of 4,000 instructions. A countdown in CPython 3.11 has 1,108.
 const TRACE_STEPS: u32 = 12_000;
 const TRACE_WRITES_MAX: usize = 512;
-const STALL_MIN: Duration = Duration::from_millis(1);
+pub(super) const STALL_MIN: Duration = Duration::from_millis(1);
 /// The stalls double, up to hours.
-const DOUBLINGS_MAX: u32 = 24;
+pub(super) const DOUBLINGS_MAX: u32 = 24;
 const COUNTS: &str = "a thread counts in a loop while another one is due. Nodes cannot preempt such a loop, so a count that \
     serves as a timeout expires early";

@@ -9,8 +9,8 @@ use std::ptr;
 use rustix::process::{Signal, getpid, kill_process};
 
 use super::stepping::{self, End};
-use super::{breakpoints, debugger, prompt, spin, watch};
-use crate::linux::patch::{Kind, Site, random};
+use super::{breakpoints, debugger, polling, prompt, spin, watch};
+use crate::linux::patch::{Kind, Site, random, select};
 use crate::linux::process::{current, delays, with_kernel};
 use crate::linux::sys::calls::{self, SignalInfo};
 use crate::linux::sys::dispatch::{self, WATCHDOG_MASK};
@@ -116,7 +116,7 @@ extern "C" fn handle(signal: i32, info: &SignalInfo, user: &UserContext, thread_
         _ => false,
     };
     // Hosts differ in which `cpuid` traps, so that must have no effect either.
-    if is_breakpoint || emulate_cpuid(signal, info, registers) {
+    if is_breakpoint || emulate_cpuid(signal, info, registers) || emulate_select(signal, registers) {
         resume();
     }
     // The timer and its steps come at moments that differ between runs, so they must have no effect.
@@ -216,6 +216,18 @@ fn emulate_cpuid(signal: i32, info: &SignalInfo, registers: &Interrupted) -> boo
         registers.set(register, value.into());
     }
     registers.set_instruction_pointer(before.instruction_pointer() + opcode.len());
+    true
+}
+
+/// Emulates the faulting instruction if it was the one that makes a `select` of Go return at once.
+fn emulate_select(signal: i32, registers: &Interrupted) -> bool {
+    let at = registers.read().instruction_pointer();
+    if signal != libc::SIGILL || !code(at).starts_with(&select::PATCHED_CLEAR) {
+        return false;
+    }
+    registers.set(libc::REG_R8, 0);
+    registers.set_instruction_pointer(at + select::PATCHED_CLEAR.len());
+    dispatch::in_kernel_without_call(polling::count_statement);
     true
 }
 
