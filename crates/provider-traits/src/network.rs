@@ -244,6 +244,14 @@ pub trait TcpStream: Clone + 'static {
         false
     }
 
+    /// Is ready if the connection has failed. It wakes the task only after the end of the stream has arrived, when no read
+    /// can wait any more. This is a part of the private protocol with samestep-guest. By default it is never ready.
+    #[doc(hidden)]
+    fn poll_failure(&self, cx: &mut Context<'_>) -> Poll<io::ErrorKind> {
+        let _ = cx;
+        Poll::Pending
+    }
+
     /// Address of this end.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 

@@ -74,7 +74,7 @@ pub enum Operation {
 pub enum Outcome {
     Bound(Result<SocketAddr, Errno>),
     Connected(Result<Ends, Errno>),
-    /// Empty at the end of the stream.
+    /// Empty at the end of the stream. A reset after that end follows without another [`Operation::Receive`].
     Received(Result<ByteBuf, Errno>),
     /// The simulator's own keep-alive has reset the connection. Comes in place of [`Self::Received`].
     KeepAliveExpired,

@@ -170,6 +170,16 @@ impl TcpStream for MemoryTcpStream {
         Ok(())
     }
 
+    fn poll_failure(&self, cx: &mut Context<'_>) -> Poll<io::ErrorKind> {
+        if self.end.incoming.is_reset.get() {
+            return Poll::Ready(io::ErrorKind::ConnectionReset);
+        }
+        if self.end.incoming.has_ended.get() {
+            self.end.incoming.reader.replace(Some(cx.waker().clone()));
+        }
+        Poll::Pending
+    }
+
     fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(self.end.local)
     }

@@ -303,6 +303,12 @@ impl TcpStream for SimTcpStream {
         enter(self.end.world, |core| core.network.has_keep_alive_expired(self.end.id))
     }
 
+    fn poll_failure(&self, cx: &mut Context<'_>) -> Poll<io::ErrorKind> {
+        enter_with_waker(self.end.world, cx, |WorldState { network, kernel, .. }, waker| {
+            network.poll_failure(kernel, self.end.id, waker.take())
+        })
+    }
+
     fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(self.end.local)
     }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::sockets::{READ_NORMAL, WRITE_NORMAL};
 use super::{Address, Family, FileId, Files, Target, ready};
 use crate::wire::{Ends, Errno, Event, Handle, NodeConfig, Operation, Outcome};
 
@@ -134,7 +135,7 @@ fn a_timer_counts_its_expirations() {
 fn a_stream_supports_half_close() {
     let mut files = files();
     let (socket, handle) = connection(&mut files);
-    assert_eq!(files.readiness(socket), ready::OUT);
+    assert_eq!(files.readiness(socket), ready::OUT | WRITE_NORMAL);
     assert_eq!([&b"three "[..], b"pears"].map(|bytes| files.write(socket, bytes)), [Ok(6), Ok(5)]);
     files.shut_down(socket, false, true).unwrap();
     assert_eq!(files.write(socket, b"x"), Err(libc::EPIPE));
@@ -143,7 +144,10 @@ fn a_stream_supports_half_close() {
     for bytes in [&b"sold"[..], b""] {
         answer(&mut files, handle, Outcome::Received(Ok(bytes.to_vec().into())));
     }
-    assert_eq!(files.readiness(socket), ready::IN | ready::OUT | ready::RDHUP | ready::HUP);
+    assert_eq!(
+        files.readiness(socket),
+        ready::IN | READ_NORMAL | ready::OUT | WRITE_NORMAL | ready::RDHUP | ready::HUP
+    );
     assert_eq!(read(&mut files, socket), Ok(b"sold".to_vec()));
     assert_eq!(read(&mut files, socket), Ok(Vec::new()));
 }
@@ -161,6 +165,35 @@ fn a_reset_is_reported_once_and_only_the_simulators_keep_alive_warns() {
         assert_eq!(files.write(socket, b"x"), Err(libc::EPIPE));
         assert_eq!(files.take_warnings().len(), warnings);
     }
+}
+
+#[test]
+fn a_failed_send_ends_a_full_socket_once_and_after_the_last_bytes() {
+    let mut files = files();
+    let (socket, handle) = connection(&mut files);
+    files.write(socket, &vec![0; 1 << 20]).unwrap();
+    assert!(!files.take_correction());
+    answer(&mut files, handle, Outcome::Sent(Err(libc::ECONNRESET)));
+    assert!(!files.awaits_sends());
+    for outcome in [Ok(b"sold".to_vec().into()), Err(libc::ECONNRESET)] {
+        answer(&mut files, handle, Outcome::Received(outcome));
+    }
+    assert_eq!(files.write(socket, b"x"), Err(libc::ECONNRESET));
+    answer(&mut files, handle, Outcome::Sent(Err(libc::ECONNRESET)));
+    assert_eq!(files.write(socket, b"x"), Err(libc::EPIPE));
+    assert_eq!(read(&mut files, socket), Ok(b"sold".to_vec()));
+    assert!(files.take_correction());
+}
+
+#[test]
+fn a_wait_for_a_reset_after_the_end_of_the_stream_is_no_deadlock() {
+    let mut files = files();
+    let (socket, handle) = connection(&mut files);
+    answer(&mut files, handle, Outcome::Received(Ok(Vec::new().into())));
+    assert!(!files.awaits_node() && !files.awaits_reset(|_| false) && !files.take_correction());
+    assert!(files.awaits_reset(|id| id == socket));
+    answer(&mut files, handle, Outcome::Received(Err(libc::ECONNRESET)));
+    assert!(!files.awaits_reset(|id| id == socket) && files.take_correction());
 }
 
 #[test]

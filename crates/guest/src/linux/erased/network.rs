@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use samestep_provider_traits::{self as traits, BufResult};
@@ -30,6 +31,7 @@ pub(crate) trait TcpStream {
     fn set_keep_alive(&self, timeout: Option<Duration>);
     fn set_user_timeout(&self, timeout: Duration);
     fn has_keep_alive_expired(&self) -> bool;
+    fn poll_failure(&self, cx: &mut Context<'_>) -> Poll<io::ErrorKind>;
     fn local_addr(&self) -> io::Result<SocketAddr>;
     fn peer_addr(&self) -> io::Result<SocketAddr>;
 }
@@ -107,6 +109,10 @@ impl<T: traits::TcpStream> TcpStream for T {
 
     fn has_keep_alive_expired(&self) -> bool {
         self.has_keep_alive_expired()
+    }
+
+    fn poll_failure(&self, cx: &mut Context<'_>) -> Poll<io::ErrorKind> {
+        self.poll_failure(cx)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {

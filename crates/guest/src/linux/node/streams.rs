@@ -1,11 +1,15 @@
 //! TCP listeners and connections.
 
 use std::cell::Cell;
+use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
+
+use samestep_provider_traits::simulator;
 
 use super::errors::number;
 use super::queue::Queue;
@@ -98,13 +102,25 @@ impl World {
                 let result;
                 (result, buffer) = reader.read(buffer).await;
                 is_silent.set(false);
+                // In release 0.1.3, a failure has discarded the input before it.
+                if result.is_ok() && poll_fn(|cx| Poll::Ready(reader.poll_failure(cx).is_ready())).await {
+                    simulator::current().inspect(|simulator| simulator.note_correction());
+                }
                 let outcome = match result {
                     Err(_) if reader.has_keep_alive_expired() => Outcome::KeepAliveExpired,
                     result => Outcome::Received(
                         result.map(|_| buffer.clone().into()).map_err(|error| number(&error)),
                     ),
                 };
+                let has_ended = matches!(&outcome, Outcome::Received(Ok(bytes)) if bytes.is_empty());
                 world.report(socket, outcome);
+                if has_ended {
+                    let error = poll_fn(|cx| reader.poll_failure(cx)).await;
+                    // Linux would not notice that the peer is gone before the next send.
+                    if !reader.has_keep_alive_expired() {
+                        world.report(socket, Outcome::Received(Err(number(&error.into()))));
+                    }
+                }
             }
         };
         let (world, writer) = (self.clone(), stream.clone_box());

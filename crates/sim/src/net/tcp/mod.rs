@@ -188,7 +188,10 @@ impl Network {
         state.timeouts.cancel(kernel);
         kernel.wake(state.reader.take());
         kernel.wake(state.writer.take());
-        connection.flow_mut(end.side.other()).forget_arrived();
+        state.keeps_input = self.interfaces[node].runs_program;
+        if !state.keeps_input {
+            connection.flow_mut(end.side.other()).forget_arrived();
+        }
         trace_events::closed(kernel, node, number, true);
     }
 

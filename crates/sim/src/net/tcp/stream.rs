@@ -69,6 +69,19 @@ impl Network {
         }
     }
 
+    /// The error that `end` has failed with. The wait has no event, so it changes no run in which the end does not fail.
+    pub(crate) fn poll_failure<E>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        end: EndId,
+        waker: Waker,
+    ) -> Poll<ErrorKind> {
+        let Some(connection) = self.connections.get_mut(end.connection) else { return Poll::Pending };
+        let (state, flow) = connection.receiver_and_flow(end.side.other());
+        kernel.discard(if flow.has_ended { state.reader.replace(waker) } else { Some(waker) });
+        if let TcpState::Failed(kind) = state.tcp_state { Poll::Ready(kind) } else { Poll::Pending }
+    }
+
     /// Applies faults to a read of `count` bytes, and returns how many it may still return.
     fn read_faults<E: From<NetDue>>(
         &mut self,
@@ -77,7 +90,7 @@ impl Network {
         count: usize,
     ) -> Result<usize, ErrorKind> {
         let connection = self.connections.get(end.connection).expect("the connection must exist");
-        if connection.is_stable {
+        if connection.is_stable || connection.end(end.side).keeps_input {
             return Ok(count);
         }
         let state = connection.end(end.side);
@@ -280,11 +293,14 @@ fn readable(connection: &Connection, side: Side, len_max: usize) -> Poll<Result<
     if len_max == 0 {
         return Poll::Ready(Ok(0));
     }
-    if let TcpState::Failed(kind) = state.tcp_state {
+    let flow = connection.flow(side.other());
+    let has_input = flow.arrived > 0 || flow.has_ended;
+    if let TcpState::Failed(kind) = state.tcp_state
+        && !(state.keeps_input && has_input)
+    {
         return Poll::Ready(Err(kind));
     }
-    let flow = connection.flow(side.other());
-    if flow.arrived == 0 && !flow.has_ended {
+    if !has_input {
         return Poll::Pending;
     }
     Poll::Ready(Ok(flow.arrived.min(len_max)))

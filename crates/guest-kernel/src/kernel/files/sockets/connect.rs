@@ -92,15 +92,20 @@ impl Files {
         Ok(accepted)
     }
 
-    /// Starts to connect a socket; [`finish`](Self::finish) has the result.
-    pub fn connect(&mut self, id: FileId, target: &Target) -> Result<(), Errno> {
+    /// Starts to connect a socket; [`finish`](Self::finish) has the result. Returns `false` if the socket is connected already,
+    /// and no call has reported that yet.
+    pub fn connect(&mut self, id: FileId, target: &Target) -> Result<bool, Errno> {
         let socket = self.socket(id)?;
         match socket.state {
-            State::Datagrams(_) => return self.connect_datagrams(id, Some(target)),
+            State::Datagrams(_) => return self.connect_datagrams(id, Some(target)).map(|()| true),
             State::Connecting(_) => return Err(libc::EALREADY),
             State::Listening(_) if socket.family == Family::Unix => return Err(libc::EINVAL),
+            State::Connected(Connection { is_confirmed: false, .. }) => {
+                self.network.is_corrected = true;
+                return self.finish(id).map(|()| false);
+            }
             State::Connected(_) | State::Listening(_) => return Err(libc::EISCONN),
-            State::Idle => socket.error.take().map_or(Ok(()), Err)?,
+            State::Idle => socket.error = None,
         }
         match target {
             Target::Internet(target) => {
@@ -119,7 +124,7 @@ impl Files {
                 self.connect_local(id, listener, target);
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     fn connect_internet(&mut self, id: FileId, target: SocketAddr) {
@@ -161,6 +166,7 @@ impl Files {
         match result {
             Ok(ends) => {
                 self.begin_remote(id, handle, ends);
+                self.connection(id).is_confirmed = false;
                 self.request_bytes(id);
             }
             Err(error) => {
@@ -235,7 +241,9 @@ impl Files {
                 unreachable!("a socket must be connecting while it waits at a listener")
             };
             let source = socket.address();
-            socket.state = State::Connected(Connection::local(server, target.clone()));
+            let mut connection = Connection::local(server, target.clone());
+            connection.is_confirmed = !connection.ending.is_tcp();
+            socket.state = State::Connected(connection);
             let socket = self.existing_socket(server);
             socket.credentials = of_client;
             (socket.local, socket.state) =
@@ -267,7 +275,14 @@ impl Files {
 
     fn refuse(&mut self, id: FileId, error: Errno) {
         let socket = self.existing_socket(id);
-        (socket.state, socket.error) = (State::Idle, Some(error));
+        socket.error = Some(error);
+        socket.state = if socket.family == Family::Unix {
+            State::Idle
+        } else {
+            State::Connected(Connection::refused(error))
+        };
+        // A blocking call reports the error, and leaves an idle socket as it always has.
+        self.network.is_corrected |= self.is_nonblocking(id);
         self.touch(id);
     }
 

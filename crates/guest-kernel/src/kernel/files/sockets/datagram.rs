@@ -1,7 +1,7 @@
 //! UDP and Unix datagrams.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::mem::take;
+use std::mem::{replace, take};
 use std::net::{IpAddr, SocketAddr};
 
 use super::{Address, NAME_SERVER, Received, State, Target, netlink};
@@ -62,6 +62,10 @@ impl Datagrams {
         self.is_write_shut |= writing;
     }
 
+    fn is_connected_to(&self, other: FileId) -> bool {
+        matches!(self.peer, Some(Peer::Unix(peer, _)) if peer == other)
+    }
+
     fn push(&mut self, datagram: Datagram) {
         self.queued_bytes += datagram.bytes.len() + OVERHEAD_BYTES;
         self.queue.push_back(datagram);
@@ -94,7 +98,24 @@ impl Files {
     /// Sets the peer of a datagram socket. `None` removes it.
     pub fn connect_datagrams(&mut self, id: FileId, target: Option<&Target>) -> Result<(), Errno> {
         let peer = target.map(|target| self.find_peer(id, target)).transpose()?;
-        self.datagrams(id)?.peer = peer;
+        self.replace_peer(id, peer)
+    }
+
+    /// A Unix socket that leaves its peer drops its queue. If that peer is connected to it, the peer gets an error.
+    fn replace_peer(&mut self, id: FileId, peer: Option<Peer>) -> Result<(), Errno> {
+        let own = self.datagrams(id)?;
+        let Some(Peer::Unix(old, _)) = replace(&mut own.peer, peer) else { return Ok(()) };
+        if own.is_connected_to(old) || take(&mut own.queue).is_empty() {
+            return Ok(());
+        }
+        own.queued_bytes = 0;
+        let senders = take(&mut own.blocked_senders);
+        self.wake_senders(senders);
+        self.network.is_corrected = true;
+        if self.datagrams(old).is_ok_and(|other| other.is_connected_to(id)) {
+            self.existing_socket(old).error = Some(libc::ECONNRESET);
+            self.touch(old);
+        }
         Ok(())
     }
 
@@ -106,7 +127,6 @@ impl Files {
         overrides: Overrides,
     ) -> Result<usize, Errno> {
         let socket = self.existing_socket(id);
-        socket.error.take().map_or(Ok(()), Err)?;
         if let Some(Address::Netlink(port)) = socket.local {
             for bytes in netlink::respond(bytes, port, &self.interfaces()) {
                 self.datagrams(id)?.push(Datagram { source: Address::Netlink(0), header: None, bytes });
@@ -115,12 +135,15 @@ impl Files {
             return Ok(bytes.len());
         }
         let no_peer = if socket.internet_address().is_some() { libc::EDESTADDRREQ } else { libc::ENOTCONN };
+        let (has_error, receives_errors) = (socket.error.is_some(), socket.options.receives_errors());
         let own = self.datagrams(id)?;
-        if own.is_write_shut {
-            return Err(libc::EPIPE);
+        let (connected, is_write_shut) = (own.peer.clone(), own.is_write_shut);
+        if connected.is_none() && target.is_none() {
+            self.network.is_corrected |= has_error || is_write_shut;
+            return Err(no_peer);
         }
-        let connected = own.peer.clone();
-        let hears_refusals = connected.is_some() || self.existing_socket(id).options.receives_errors();
+        self.existing_socket(id).error.take().or(is_write_shut.then_some(libc::EPIPE)).map_or(Ok(()), Err)?;
+        let hears_refusals = connected.is_some() || receives_errors;
         match target.map(|target| self.find_peer(id, target)).transpose()?.or(connected).ok_or(no_peer)? {
             Peer::Internet(target) => self.send_internet(id, bytes, target, overrides, hears_refusals)?,
             Peer::Unix(receiver, _) => self.send_unix(id, bytes, receiver)?,
@@ -263,7 +286,9 @@ impl Files {
         }
         let Ok(other) = self.datagrams(receiver) else {
             // As on Linux, the error comes once, and the socket is no longer connected.
-            self.datagrams(id)?.peer = None;
+            if self.datagrams(id)?.is_connected_to(receiver) {
+                self.replace_peer(id, None)?;
+            }
             return Err(libc::ECONNREFUSED);
         };
         if matches!(other.peer, Some(Peer::Unix(peer, _)) if peer != id) {

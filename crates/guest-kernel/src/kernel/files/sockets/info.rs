@@ -25,7 +25,7 @@ impl Socket {
         let (state, [unacked, sacked]) = match &self.state {
             State::Listening(listener) => (TcpState::Listen, listener.queue()),
             State::Connecting(_) => (TcpState::SynSent, [0; 2]),
-            State::Connected(connection) => (connection.tcp_state(), [0; 2]),
+            State::Connected(connection) => (connection.ending.tcp_state(), [0; 2]),
             State::Idle | State::Datagrams(_) => (TcpState::Close, [0; 2]),
         };
         let mut words = [0; 58];

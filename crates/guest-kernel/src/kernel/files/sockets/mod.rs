@@ -5,6 +5,7 @@
 
 mod connect;
 mod datagram;
+mod ending;
 mod info;
 mod interfaces;
 mod netlink;
@@ -94,6 +95,8 @@ pub(super) struct Network {
     full_connections: usize,
     /// Differences from Linux that the last call noticed.
     warnings: Vec<&'static str>,
+    /// Whether a call may have had another result in release 0.1.3. The replay of an older line then says so.
+    pub(super) is_corrected: bool,
 }
 
 #[derive(Debug)]
@@ -103,6 +106,8 @@ pub(super) struct Socket {
     options: Options,
     /// The error that the next call reports, once.
     error: Option<Errno>,
+    /// Whether shutdown(2) has ended the reads of a stream while it had no connection.
+    is_read_shut: bool,
     local: Option<Address>,
     /// The port to which it is bound, or is being bound while it has no local address.
     port: Option<Handle>,
@@ -133,6 +138,7 @@ impl Network {
             queries: BTreeMap::new(),
             full_connections: 0,
             warnings: Vec::new(),
+            is_corrected: false,
         }
     }
 
@@ -172,6 +178,7 @@ impl Files {
             state,
             options,
             error: None,
+            is_read_shut: false,
             local,
             port: None,
             unix_key: None,
@@ -212,6 +219,14 @@ impl Files {
         self.find_socket(id).map(|socket| (socket.family, socket.is_stream())).ok_or(libc::ENOTSOCK)
     }
 
+    /// Whether the error `EPIPE` of a write comes with SIGPIPE. It does not for datagrams and packets.
+    pub fn raises_sigpipe(&mut self, id: FileId) -> bool {
+        let Some(socket) = self.find_socket(id) else { return true };
+        let (is_stream, has_packets) = (socket.is_stream(), socket.options.has_boundaries);
+        self.network.is_corrected |= has_packets;
+        is_stream && !has_packets
+    }
+
     /// Whether an Internet socket still needs a port.
     pub fn needs_port(&self, id: FileId) -> bool {
         self.find_socket(id).is_some_and(|socket| socket.family != Family::Unix && socket.local.is_none())
@@ -237,10 +252,13 @@ impl Files {
     }
 
     /// Whether TCP has closed the connection of a socket, which then has no peer.
-    pub fn is_disconnected(&self, id: FileId) -> bool {
-        self.find_socket(id).is_some_and(|socket| {
-            socket.family != Family::Unix && matches!(&socket.state, State::Connected(it) if it.is_closed())
-        })
+    pub fn is_disconnected(&mut self, id: FileId) -> bool {
+        let Some(Socket { state: State::Connected(connection), .. }) = self.find_socket(id) else {
+            return false;
+        };
+        let is_closed = connection.ending.is_closed();
+        self.network.is_corrected |= is_closed && connection.ending.has_fin();
+        is_closed
     }
 
     /// Gives a Unix socket its name.
@@ -268,7 +286,22 @@ impl Files {
         if socket.is_binding() || matches!(socket.state, State::Connecting(_)) {
             return Err(libc::EAGAIN);
         }
-        socket.error.take().map_or(Ok(()), Err)
+        let connection = match &mut socket.state {
+            State::Connected(connection) => connection,
+            // An error is that of an earlier datagram.
+            State::Datagrams(_) if socket.local.is_some() => {
+                let has_error = socket.error.is_some();
+                self.network.is_corrected |= has_error;
+                return Ok(());
+            }
+            _ => return socket.error.take().map_or(Ok(()), Err),
+        };
+        connection.is_confirmed = true;
+        if !connection.ending.is_closed() {
+            return Ok(());
+        }
+        let error = socket.error.take().unwrap_or(libc::ECONNABORTED);
+        self.disconnect(id).and(Err(error))
     }
 
     /// Sends one datagram, or the next bytes of a stream.
@@ -296,6 +329,10 @@ impl Files {
             State::Datagrams(_) => self.receive_datagram(id, buffer, is_peek),
             State::Connected(_) => self.read_stream(id, buffer, is_peek),
             State::Connecting(_) => Err(libc::EAGAIN),
+            _ if socket.family == Family::Unix && !socket.options.has_boundaries => Err(libc::EINVAL),
+            State::Idle if socket.is_read_shut && socket.error.is_none() && socket.family != Family::Unix => {
+                Ok(Received::default())
+            }
             _ => Err(socket.error.take().unwrap_or(libc::ENOTCONN)),
         }
     }
@@ -309,12 +346,19 @@ impl Files {
             State::Listening(_) => return self.shut_down(id, true, false),
             _ => {}
         }
+        socket.is_read_shut = false;
         match std::mem::replace(&mut socket.state, State::Idle) {
-            State::Connected(connection) => self.close_stream(&connection, true),
+            State::Connected(connection) => {
+                self.close_stream(&connection, true);
+                if connection.ending.is_closed() {
+                    return Ok(());
+                }
+            }
             State::Connecting(attempt) => self.abandon(id, &attempt),
             _ => return Ok(()),
         }
         self.existing_socket(id).error = Some(libc::ECONNRESET);
+        self.network.is_corrected = true;
         self.touch(id);
         Ok(())
     }
@@ -333,8 +377,11 @@ impl Files {
                 datagrams.shut_down(reading, writing);
                 if is_unix || datagrams.peer_address().is_some() { Ok(()) } else { Err(libc::ENOTCONN) }
             }
-            _ if is_unix => Ok(()),
-            _ => Err(libc::ENOTCONN),
+            _ => {
+                socket.is_read_shut |= reading;
+                self.network.is_corrected |= reading;
+                if is_unix { Ok(()) } else { Err(libc::ENOTCONN) }
+            }
         };
         self.touch(id);
         result
@@ -343,6 +390,27 @@ impl Files {
     /// The differences from Linux that calls have noticed since the last time.
     pub fn take_warnings(&mut self) -> Vec<&'static str> {
         std::mem::take(&mut self.network.warnings)
+    }
+
+    /// Whether a call has met a correction since the last time.
+    pub fn take_correction(&mut self) -> bool {
+        std::mem::take(&mut self.network.is_corrected)
+    }
+
+    /// Notes that a program waits for these conditions of a file.
+    pub fn note_interest(&mut self, id: FileId, conditions: u32) {
+        self.network.is_corrected |=
+            conditions & (READ_NORMAL | WRITE_NORMAL) != 0 && self.find_socket(id).is_some();
+    }
+
+    /// Whether a reset from another node could end a wait, although the peer has ended its stream.
+    pub(in crate::kernel) fn awaits_reset(&mut self, is_polled: impl Fn(FileId) -> bool) -> bool {
+        let awaits = self.open.iter().any(|(id, file)| {
+            matches!(self.find_socket(*id), Some(Socket { state: State::Connected(it), .. }) if it.awaits_reset())
+                && (!file.watchers.is_empty() || file.is_polled_by_ring || is_polled(*id))
+        });
+        self.network.is_corrected |= awaits;
+        awaits
     }
 
     pub(super) fn close_socket(&mut self, id: FileId, socket: Socket) {
@@ -368,15 +436,20 @@ impl Files {
     }
 
     pub(super) fn socket_readiness(&self, socket: &Socket) -> u32 {
-        ready::when(socket.error.is_some(), ready::ERR)
-            | match &socket.state {
-                _ if socket.is_binding() => 0,
-                State::Idle => ready::OUT | ready::HUP | ready::when(socket.error.is_some(), ready::IN),
-                State::Connecting(_) => 0,
-                State::Listening(listener) => ready::when(listener.has_arrivals(), ready::IN),
-                State::Connected(connection) => self.stream_readiness(socket, connection),
-                State::Datagrams(datagrams) => Self::datagram_readiness(datagrams),
+        let found = match &socket.state {
+            _ if socket.is_binding() => 0,
+            State::Idle => {
+                ready::OUT | ready::HUP | ready::when(socket.is_read_shut, ready::IN | ready::RDHUP)
             }
+            State::Connecting(_) => 0,
+            State::Listening(listener) => ready::when(listener.has_arrivals(), ready::IN),
+            State::Connected(connection) => self.stream_readiness(socket, connection),
+            State::Datagrams(datagrams) => Self::datagram_readiness(datagrams),
+        };
+        found
+            | ready::when(socket.error.is_some(), ready::ERR)
+            | ready::when(found & ready::IN != 0, READ_NORMAL)
+            | ready::when(found & ready::OUT != 0, WRITE_NORMAL)
     }
 
     fn find_socket(&self, id: FileId) -> Option<&Socket> {
@@ -449,3 +522,7 @@ impl Socket {
 fn loopback(ip: IpAddr) -> IpAddr {
     if ip.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() }
 }
+
+/// `POLLRDNORM` and `POLLWRNORM`. For a socket, they are synonyms of `POLLIN` and `POLLOUT`.
+pub(super) const READ_NORMAL: u32 = 0x40;
+pub(super) const WRITE_NORMAL: u32 = 0x100;

@@ -1,9 +1,10 @@
 //! The bytes of TCP and Unix connections.
 
 use std::collections::VecDeque;
+use std::net::Ipv4Addr;
 use std::ops::Range;
 
-use super::info::TcpState;
+use super::ending::{Effect, Ending, Event};
 use super::{Address, Family, Received, Socket, State};
 use crate::kernel::files::{FileId, Files, Kind, ready, take_bytes};
 use crate::wire::{Errno, Handle, Operation, Outcome};
@@ -18,12 +19,11 @@ pub(super) struct Connection {
     taken: usize,
     /// The parts of `received` beyond which no read goes.
     messages: VecDeque<Message>,
-    /// Why no more bytes will come.
-    end: Option<End>,
-    can_read: bool,
-    can_write: bool,
-    /// Whether this end has ended its stream before the peer.
-    has_shut_down_first: bool,
+    pub(super) ending: Ending,
+    /// Whether a call has reported that the connection has begun. Until then, another connect(2) reports that.
+    pub(super) is_confirmed: bool,
+    /// Whether the simulator's keep-alive has reset the connection, which the program did not ask for.
+    has_expired: bool,
 }
 
 /// A packet of `SOCK_SEQPACKET`, or the bytes that came with the files of `SCM_RIGHTS`.
@@ -38,7 +38,7 @@ struct Message {
 enum Peer {
     Local(FileId),
     Remote(Remote),
-    /// A socket of this kernel that was closed.
+    /// A socket of this kernel that was closed, or any peer after a refusal or an abort.
     Closed,
 }
 
@@ -51,14 +51,8 @@ struct Remote {
     unsent: usize,
     /// Whether a call waits for `unsent` to shrink, and is counted in `Network::full_connections`.
     is_full: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
-    Finished,
-    Reset,
-    /// A reset by the simulator's keep-alive, which the program did not ask for.
-    KeepAlive,
+    /// The error of a send. It takes effect after the bytes that the node has yet to pass on.
+    failure: Option<Errno>,
 }
 
 impl Connection {
@@ -67,25 +61,34 @@ impl Connection {
     }
 
     pub(super) fn remote(handle: Handle, peer_address: Address) -> Self {
-        Self::new(
-            Peer::Remote(Remote { handle, is_receiving: false, unsent: 0, is_full: false }),
-            peer_address,
-        )
+        let remote = Remote { handle, is_receiving: false, unsent: 0, is_full: false, failure: None };
+        Self::new(Peer::Remote(remote), peer_address)
+    }
+
+    /// A TCP connection whose attempt has failed.
+    pub(super) fn refused(error: Errno) -> Self {
+        let mut connection = Self::new(Peer::Closed, Address::Internet((Ipv4Addr::UNSPECIFIED, 0).into()));
+        connection.ending.handle(Event::Reset(error));
+        connection.is_confirmed = false;
+        connection
     }
 
     fn new(peer: Peer, peer_address: Address) -> Self {
-        let (received, messages) = (VecDeque::new(), VecDeque::new());
         Self {
+            ending: Ending::new(matches!(peer_address, Address::Internet(_))),
             peer_address,
             peer,
-            received,
+            received: VecDeque::new(),
             taken: 0,
-            messages,
-            end: None,
-            can_read: true,
-            can_write: true,
-            has_shut_down_first: false,
+            messages: VecDeque::new(),
+            is_confirmed: true,
+            has_expired: false,
         }
+    }
+
+    /// An empty packet has no bytes.
+    fn has_unread(&self) -> bool {
+        !self.received.is_empty() || !self.messages.is_empty()
     }
 
     /// Makes the last `count` bytes a message, unless they are one.
@@ -107,7 +110,8 @@ impl Connection {
         if !is_peek {
             self.received.drain(..length - count);
             self.taken += length;
-            if self.messages.front().is_some_and(|message| message.bytes.start < self.taken) {
+            if has_boundaries || self.messages.front().is_some_and(|message| message.bytes.start < self.taken)
+            {
                 files = self.messages.pop_front().map_or(files, |message| message.files);
             }
         }
@@ -131,28 +135,14 @@ impl Connection {
         if let Peer::Remote(remote) = &self.peer { remote.unsent } else { 0 }
     }
 
-    pub(super) fn tcp_state(&self) -> TcpState {
-        match (self.end, self.can_write) {
-            (None, true) => TcpState::Established,
-            (None, false) => TcpState::FinWait2,
-            (Some(End::Finished), true) => TcpState::CloseWait,
-            (Some(_), _) => TcpState::Close,
-        }
+    /// Whether another node has ended its stream, and can still reset the connection.
+    pub(super) fn awaits_reset(&self) -> bool {
+        self.handle().is_some() && self.ending.has_fin() && !self.ending.is_closed()
     }
 
     /// Whether a close would end the connection in order, and this end would have sent the first FIN.
     pub(super) fn closes_first(&self) -> bool {
-        self.received.is_empty()
-            && self.end.is_none_or(|end| end == End::Finished && self.has_shut_down_first)
-    }
-
-    /// Whether TCP has closed the connection: after a reset, or on loopback after the end of both streams.
-    pub(super) fn is_closed(&self) -> bool {
-        match self.end {
-            Some(End::Reset | End::KeepAlive) => true,
-            Some(End::Finished) => !self.can_write && self.handle().is_none(),
-            None => false,
-        }
+        self.received.is_empty() && self.ending.closes_first()
     }
 }
 
@@ -172,15 +162,21 @@ impl Files {
         let Socket { state: State::Connected(connection), error, options, .. } = socket else {
             return Err(libc::ENOTCONN);
         };
-        if connection.received.is_empty() && connection.can_read && !buffer.is_empty() {
-            // After the peer's orderly end, an error belongs to the writer.
-            if let Some(error) = error.take_if(|_| connection.end != Some(End::Finished)) {
-                if connection.end == Some(End::KeepAlive) && !options.limits_reads() {
+        if options.has_boundaries && error.is_some() {
+            self.network.is_corrected = true;
+            return self.existing_socket(id).error.take().map_or(Ok(Received::default()), Err);
+        }
+        if !connection.has_unread() {
+            let Connection { ending, has_expired, .. } = connection;
+            // After TCP's orderly end, an error belongs to the writer.
+            if let Some(error) = error.take_if(|_| !(ending.is_tcp() && ending.has_fin())) {
+                if *has_expired && !options.limits_reads() {
                     self.network.warnings.push(KEEP_ALIVE_WARNING);
                 }
                 return Err(error);
             }
-            if connection.end.is_none() {
+            if ending.can_read() {
+                self.network.is_corrected |= buffer.is_empty();
                 return Err(libc::EAGAIN);
             }
         }
@@ -206,17 +202,19 @@ impl Files {
     pub(super) fn write_stream(&mut self, id: FileId, bytes: &[u8]) -> Result<usize, Errno> {
         let free_space = self.find_socket(id).map_or(0, |socket| self.free_space(socket));
         let socket = self.existing_socket(id);
-        let Socket { state: State::Connected(connection), error, family, options, .. } = socket else {
+        let Socket { state: State::Connected(connection), error, options, .. } = socket else {
             return Err(libc::ENOTCONN);
         };
-        if let Some(error) = error.take() {
+        let is_packet = options.has_boundaries;
+        // A Unix stream leaves its error to the reader.
+        if let Some(error) = error.take_if(|_| connection.ending.is_tcp() || is_packet) {
             return Err(error);
         }
-        if !connection.can_write {
+        if !connection.ending.can_write() {
+            self.network.is_corrected |= error.is_some();
             return Err(libc::EPIPE);
         }
         let count = bytes.len().min(free_space);
-        let is_packet = options.has_boundaries && !bytes.is_empty();
         if is_packet && bytes.len() > options.send_bytes() {
             return Err(libc::EMSGSIZE);
         }
@@ -231,16 +229,15 @@ impl Files {
                 self.set_full(id, count == free_space);
             }
             &mut Peer::Local(peer) => {
-                self.connection(peer).received.extend(&bytes[..count]);
-                if is_packet {
-                    self.connection(peer).last_message(count);
+                if count > 0 || is_packet {
+                    self.network.is_corrected |= count == 0;
+                    self.handle_peer(peer, Event::Data(&bytes[..count]));
                 }
                 self.touch(peer);
             }
-            Peer::Closed if *family == Family::Unix => return Err(libc::EPIPE),
             // TCP takes the bytes, and the closed peer answers them with a reset.
             Peer::Closed if count > 0 => {
-                (connection.can_write, *error) = (false, Some(libc::EPIPE));
+                self.handle_peer(id, RESET);
                 self.touch(id);
             }
             Peer::Closed => {}
@@ -249,21 +246,22 @@ impl Files {
     }
 
     pub(super) fn shut_down_stream(&mut self, id: FileId, reading: bool, writing: bool) -> Result<(), Errno> {
-        let is_unix = self.existing_socket(id).family == Family::Unix;
-        let connection = self.connection(id);
-        if connection.is_closed() && !is_unix {
+        if self.is_disconnected(id) {
             return Err(libc::ENOTCONN);
         }
-        let ends = writing && connection.can_write;
-        connection.has_shut_down_first |= ends && connection.end.is_none();
-        connection.can_read &= !reading;
-        connection.can_write &= !writing;
+        let connection = self.connection(id);
+        connection.is_confirmed = true;
+        let sends_fin = connection.ending.shut_down(reading, writing);
+        let is_tcp = connection.ending.is_tcp();
         match connection.peer {
-            Peer::Remote(Remote { handle, .. }) if ends => self.requests.push(handle, Operation::Shutdown),
+            Peer::Remote(Remote { handle, .. }) if sends_fin => {
+                self.requests.push(handle, Operation::Shutdown)
+            }
             Peer::Local(peer) => {
-                let other = self.connection(peer);
-                other.end = other.end.or(writing.then_some(End::Finished));
-                other.can_write &= !(reading && is_unix);
+                if writing {
+                    self.handle_peer(peer, Event::Fin);
+                }
+                self.connection(peer).ending.shut_down(false, reading && !is_tcp);
                 self.touch(peer);
             }
             _ => {}
@@ -273,27 +271,79 @@ impl Files {
 
     /// Closes an end. The peer sees a reset if `resets`, or if bytes were not read.
     pub(super) fn close_stream(&mut self, connection: &Connection, resets: bool) {
-        let resets = resets || !connection.received.is_empty();
+        let ending = &connection.ending;
+        let resets = resets || connection.has_unread();
+        let has_ended_in_order = ending.is_closed() && ending.has_fin();
+        self.network.is_corrected |= resets && has_ended_in_order;
         match &connection.peer {
             Peer::Remote(remote) => {
                 self.network.full_connections -= usize::from(remote.is_full);
-                if resets { self.requests.reset(remote.handle) } else { self.requests.close(remote.handle) }
+                if resets && !has_ended_in_order {
+                    self.requests.reset(remote.handle);
+                } else {
+                    self.requests.close(remote.handle);
+                }
             }
             &Peer::Local(peer) => {
-                let is_unix = self.existing_socket(peer).family == Family::Unix;
                 let other = self.connection(peer);
                 other.peer = Peer::Closed;
-                other.can_write &= !is_unix;
-                if resets {
-                    self.fail_stream(peer, End::Reset, libc::ECONNRESET);
-                } else if other.end.replace(End::Finished).is_some() && !is_unix {
-                    // TCP has sent the end of its stream already, so the peer gets no packet.
+                other.ending.shut_down(false, !ending.is_tcp());
+                // TCP sends no second FIN, and nothing after the end of the connection.
+                if ending.is_closed() || (ending.is_tcp() && !resets && !ending.can_write()) {
                     return;
                 }
+                self.handle_peer(peer, if resets { RESET } else { Event::Fin });
                 self.touch(peer);
             }
             Peer::Closed => {}
         }
+    }
+
+    /// Applies an event of the peer to a socket. All local and remote connections receive and end here.
+    fn handle_peer(&mut self, id: FileId, event: Event<'_>) {
+        let Socket { state: State::Connected(connection), error, options, .. } = self.existing_socket(id)
+        else {
+            unreachable!("a socket must stay connected while it has a peer")
+        };
+        let is_new = match connection.ending.handle(event) {
+            Effect::None => event != Event::Fin,
+            Effect::Queue(bytes) => {
+                connection.received.extend(bytes);
+                if options.has_boundaries {
+                    let end = connection.taken + connection.received.len();
+                    connection
+                        .messages
+                        .push_back(Message { bytes: end - bytes.len()..end, files: Vec::new() });
+                }
+                false
+            }
+            Effect::Fail(failure) => {
+                *error = Some(failure);
+                connection.ending.has_fin()
+            }
+            Effect::Abort => {
+                self.abort(id);
+                true
+            }
+        };
+        self.network.is_corrected |= is_new;
+    }
+
+    /// Resets both ends of a connection.
+    fn abort(&mut self, id: FileId) {
+        self.set_full(id, false);
+        match self.connection(id).peer {
+            Peer::Remote(Remote { handle, .. }) => {
+                self.connection(id).peer = Peer::Closed;
+                self.requests.reset(handle);
+            }
+            Peer::Local(peer) => {
+                self.handle_peer(peer, RESET);
+                self.touch(peer);
+            }
+            Peer::Closed => {}
+        }
+        self.handle_peer(id, RESET);
     }
 
     /// Resets the connections that a closing would reset. The node closes the others when the program has ended.
@@ -302,9 +352,13 @@ impl Files {
             if let Kind::Socket(socket) = &file.kind
                 && let State::Connected(connection) = &socket.state
                 && let Some(handle) = connection.handle()
-                && (socket.options.resets_at_close() || !connection.received.is_empty())
+                && (socket.options.resets_at_close() || connection.has_unread())
             {
-                self.requests.reset(handle);
+                if connection.ending.is_closed() && connection.ending.has_fin() {
+                    self.network.is_corrected = true;
+                } else {
+                    self.requests.reset(handle);
+                }
             }
         }
     }
@@ -332,8 +386,8 @@ impl Files {
         };
         if let Peer::Remote(remote) = &mut connection.peer
             && !remote.is_receiving
-            && connection.end.is_none()
-            && connection.received.len() < options.receive_bytes()
+            && connection.ending.expects_data()
+            && (connection.received.len() < options.receive_bytes() || remote.failure.is_some())
         {
             remote.is_receiving = true;
             let handle = remote.handle;
@@ -354,36 +408,46 @@ impl Files {
         let Peer::Remote(remote) = &mut connection.peer else { return };
         remote.is_receiving &= matches!(outcome, Outcome::Sent(_));
         match outcome {
-            Outcome::Received(Ok(bytes)) if bytes.is_empty() => connection.end = Some(End::Finished),
+            Outcome::Received(Ok(bytes)) if bytes.is_empty() => self.handle_peer(id, Event::Fin),
             Outcome::Received(Ok(bytes)) => {
-                connection.received.extend(bytes.as_slice());
+                self.handle_peer(id, Event::Data(&bytes));
                 self.request_bytes(id);
             }
-            Outcome::Received(Err(error)) => self.fail_stream(id, End::Reset, error),
-            Outcome::KeepAliveExpired => self.fail_stream(id, End::KeepAlive, libc::ECONNRESET),
+            Outcome::Received(Err(error)) => self.handle_peer(id, Event::Reset(error)),
+            Outcome::KeepAliveExpired => {
+                connection.has_expired = true;
+                self.handle_peer(id, RESET);
+            }
             Outcome::Sent(Ok(count)) => {
                 remote.unsent = remote.unsent.saturating_sub(count);
                 self.set_full(id, false);
             }
             Outcome::Sent(Err(error)) => {
-                (remote.unsent, connection.can_write) = (0, false);
+                remote.unsent = 0;
+                remote.failure.get_or_insert(error);
+                self.network.is_corrected = true;
                 self.set_full(id, false);
-                self.existing_socket(id).error = Some(error);
+                self.request_bytes(id);
             }
             _ => {}
+        }
+        if let Connection {
+            peer: Peer::Remote(Remote { failure: Some(error), is_receiving: false, .. }),
+            ..
+        } = *self.connection(id)
+        {
+            self.handle_peer(id, Event::Reset(error));
         }
     }
 
     pub(super) fn stream_readiness(&self, socket: &Socket, connection: &Connection) -> u32 {
-        let has_ended = connection.end.is_some() || !connection.can_read;
         let has_space = match &connection.peer {
             Peer::Remote(remote) => !remote.is_full,
             _ => !self.is_full(socket),
         };
-        ready::when(!connection.received.is_empty(), ready::IN)
-            | ready::when(has_ended, ready::IN | ready::RDHUP)
-            | ready::when(has_space || !connection.can_write, ready::OUT)
-            | ready::when(has_ended && !connection.can_write, ready::HUP)
+        connection.ending.readiness()
+            | ready::when(connection.has_unread(), ready::IN)
+            | ready::when(has_space, ready::OUT)
     }
 
     /// Whether a write may have to wait. A packet needs space for all its bytes.
@@ -409,12 +473,6 @@ impl Files {
         }
     }
 
-    fn fail_stream(&mut self, id: FileId, end: End, error: Errno) {
-        let connection = self.connection(id);
-        (connection.end, connection.can_write) = (Some(end), false);
-        self.existing_socket(id).error = Some(error);
-    }
-
     fn set_full(&mut self, id: FileId, is_full: bool) {
         let Peer::Remote(remote) = &mut self.connection(id).peer else { return };
         let was_full = std::mem::replace(&mut remote.is_full, is_full && remote.unsent > 0);
@@ -423,7 +481,7 @@ impl Files {
         self.network.full_connections -= usize::from(was_full);
     }
 
-    fn connection(&mut self, id: FileId) -> &mut Connection {
+    pub(super) fn connection(&mut self, id: FileId) -> &mut Connection {
         match &mut self.existing_socket(id).state {
             State::Connected(connection) => connection,
             _ => unreachable!("a socket must stay connected while it has a peer"),
@@ -431,5 +489,6 @@ impl Files {
     }
 }
 
+const RESET: Event<'_> = Event::Reset(libc::ECONNRESET);
 const KEEP_ALIVE_WARNING: &str = "only the simulator's keep-alive ended a read whose peer was gone; on Linux it waits \
     forever. Set a timeout or SO_KEEPALIVE, and test it with `Program::linux_keep_alive`";

@@ -25,7 +25,9 @@ impl Files {
                 .filter(|_| (socket.family, socket.is_stream()) == (family, is_stream))?;
             let (state, peer) = match &socket.state {
                 State::Listening(_) => (TcpState::Listen, None),
-                State::Connected(it) if !it.is_closed() => (it.tcp_state(), Some(it.peer_address.clone())),
+                State::Connected(it) if !it.ending.is_closed() => {
+                    (it.ending.tcp_state(), Some(it.peer_address.clone()))
+                }
                 State::Datagrams(it) => it
                     .peer_address()
                     .map_or((TcpState::Close, None), |peer| (TcpState::Established, Some(peer))),

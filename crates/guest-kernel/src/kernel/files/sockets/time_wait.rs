@@ -50,7 +50,7 @@ impl Files {
     /// Whether a connection keeps a socket with the options `reuse` from an address for which `is_wanted` holds.
     pub(super) fn is_occupied(&self, reuse: Reuse, is_wanted: impl Fn(SocketAddr) -> bool) -> bool {
         let open = self.open.values().filter_map(|file| match &file.kind {
-            Kind::Socket(socket) if matches!(&socket.state, State::Connected(it) if !it.is_closed()) => {
+            Kind::Socket(socket) if matches!(&socket.state, State::Connected(it) if !it.ending.is_closed()) => {
                 Some((socket.internet_address()?, socket.options.reuse()))
             }
             _ => None,

@@ -173,7 +173,11 @@ fn wait_for_any(wanted: &[(i32, u32)], always: u32, deadline: Option<Duration>) 
     let awaited: Vec<_> = with_kernel(|kernel| {
         wanted
             .iter()
-            .filter_map(|&(fd, conditions)| Some((kernel.file(fd).ok()?, conditions | always)))
+            .filter_map(|&(fd, conditions)| {
+                let file = kernel.file(fd).ok()?;
+                kernel.node.files.note_interest(file, conditions);
+                Some((file, conditions | always))
+            })
             .collect()
     });
     let result = until_ready(&awaited, deadline, OnSignal::Fails, |kernel| {

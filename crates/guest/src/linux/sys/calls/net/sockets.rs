@@ -116,7 +116,8 @@ pub(crate) fn connect_to(fd: Fd, address: &Bytes<'_>) -> Result<(), Errno> {
         match with_files(|files| files.connect(file, &target)) {
             // A signal interrupted an earlier call. The standard library then calls again, and Linux waits on.
             Err(libc::EALREADY) if !is_nonblocking => {}
-            result => result?,
+            Ok(false) => return Ok(()),
+            result => _ = result?,
         }
         if is_nonblocking && is_stream && family != Family::Unix {
             process::maybe_preempt();
