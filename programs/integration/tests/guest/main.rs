@@ -8,6 +8,7 @@ mod executables;
 mod mappings;
 mod roots;
 mod shop;
+mod sockets;
 mod supervision;
 mod verdicts;
 mod wrappers;

@@ -12,6 +12,7 @@
 mod case;
 mod known;
 mod search;
+mod sockets;
 mod tests;
 
 use std::fmt::{Debug, Display};

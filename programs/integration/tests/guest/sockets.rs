@@ -1,0 +1,85 @@
+//! The generated socket calls of guest's conformance tests, with the ends on two nodes of sim. Linux judges the results.
+
+#[path = "../../../../crates/guest/tests/it/conformance/generated/sockets/script.rs"]
+#[expect(dead_code, reason = "only TCP has a connection between nodes")]
+#[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "the program is an ordinary one")]
+mod script;
+
+use std::cell::RefCell;
+use std::net::{IpAddr, Ipv4Addr};
+use std::rc::Rc;
+
+use samestep_guest::Program;
+use samestep_provider_traits::SeededRandom;
+use samestep_sim::SimWorld;
+use samestep_test_support::{child, require, size};
+
+use self::script::{Kind, Place, Side};
+
+#[test]
+fn connections_between_nodes_end_as_on_linux() {
+    child::enter(|| perform(Place::Linux));
+    require!(crate::support());
+    for first in (0..size(1, 40)).map(|batch| (batch * BATCH).to_string()) {
+        let output = child::command().env(FIRST_SEED, &first).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let linux = by_sequence(String::from_utf8(output.stdout).unwrap().lines());
+        let nodes = by_sequence(simulate(&first).iter().map(String::as_str));
+        for (linux, nodes) in linux.iter().zip(&nodes) {
+            assert!(linux == nodes && !linux.is_empty(), "Linux: {linux:#?}\nnodes: {nodes:#?}");
+        }
+    }
+}
+
+/// The lines of the client, and then those of the server.
+fn simulate(first_seed: &str) -> Vec<String> {
+    let mains: [fn(); 2] = [
+        || perform(Place::Apart(Side::Client, ADDRESSES)),
+        || perform(Place::Apart(Side::Server, ADDRESSES)),
+    ];
+    let world = SimWorld::new();
+    let sides = Side::BOTH.map(|side| {
+        let node = world.add_node(&format!("{side:?}").to_lowercase(), ADDRESSES[side as usize]);
+        let lines = Rc::new(RefCell::new(Vec::new()));
+        let program = Program::new(mains[side as usize]).env(FIRST_SEED, first_seed).on_line({
+            let lines = Rc::clone(&lines);
+            move |line| lines.borrow_mut().push(line.to_owned())
+        });
+        (world.spawn(Some(node), "program", program.run(world.providers(node))), lines)
+    });
+    let finish = |(mut task, lines): (_, Rc<RefCell<Vec<String>>>)| {
+        let result: Result<(), samestep_guest::RunError> = world.block_on(&mut task).unwrap().unwrap();
+        result.unwrap();
+        lines.take()
+    };
+    sides.into_iter().flat_map(finish).collect()
+}
+
+#[expect(clippy::disallowed_methods, reason = "the program is an ordinary one")]
+fn perform(place: Place) {
+    let first: usize = std::env::var(FIRST_SEED).unwrap().parse().unwrap();
+    for index in 0..BATCH {
+        let steps = script::draw(&SeededRandom::new((first + index) as u64), &[Kind::Tcp], true);
+        script::perform(&steps, place, index, &mut |step, text| {
+            println!("{MARK}{index} {step:02} {:?}: {text}", steps[step]);
+        });
+    }
+}
+
+/// The lines of each sequence, in the order of its steps.
+fn by_sequence<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<Vec<String>> {
+    let mut sequences = vec![Vec::new(); BATCH];
+    for (index, line) in lines.filter_map(|line| line.split_once(MARK)?.1.split_once(' ')) {
+        sequences[index.parse::<usize>().unwrap()].push(line.to_owned());
+    }
+    for lines in &mut sequences {
+        lines.sort();
+    }
+    sequences
+}
+
+const ADDRESSES: [IpAddr; 2] =
+    [IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2))];
+const BATCH: usize = 500;
+const FIRST_SEED: &str = "FIRST_SEED";
+const MARK: &str = "=> ";
