@@ -1,4 +1,4 @@
-//! The interface of moonpool-sim 0.2, for programs that were written for it. New tests use [`check`](crate::check).
+//! Names from moonpool-sim 0.2, which ease the migration of its programs. New tests use [`check`](crate::check).
 //!
 //! Start at [`SimulationBuilder`]. Each name here is also exported at the root of the crate.
 

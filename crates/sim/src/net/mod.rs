@@ -104,6 +104,8 @@ pub(crate) struct Network {
     have_faults_ended: bool,
     /// Whether programs get the timers of Linux, and lookups the answers of Docker.
     pub(crate) has_containers: bool,
+    /// Whether the rules of [`Version::V7`](crate::scenario::version::Version::V7) apply.
+    pub(crate) has_linux_sockets: bool,
 }
 
 impl Network {
@@ -130,6 +132,7 @@ impl Network {
             messages_sent: 0,
             have_faults_ended: false,
             has_containers: false,
+            has_linux_sockets: true,
         }
     }
 

@@ -150,7 +150,7 @@ impl Network {
         let first = self.interfaces.next_port(node);
         let mut local = SocketAddr::new(self.interfaces.local_ip(node, peer.ip()), first);
         while self.connections.uses_port(node, peer, local.port())
-            || self.listeners.find(node, local).is_some()
+            || self.listeners.find(node, local, self.has_linux_sockets).is_some()
         {
             local.set_port(self.interfaces.next_port(node));
             if local.port() == first {

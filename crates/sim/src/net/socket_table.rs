@@ -46,10 +46,11 @@ impl<T: Default> SocketTable<T> {
         self.sockets.values()
     }
 
-    /// The socket that is bound to `address` of `node`, or to the wildcard address with that port.
-    pub(super) fn find(&self, node: NodeId, address: SocketAddr) -> Option<SlotId> {
+    /// The socket that is bound to `address` of `node`, or to a wildcard address that covers it.
+    pub(super) fn find(&self, node: NodeId, address: SocketAddr, is_dual: bool) -> Option<SlotId> {
         let at = |address| self.by_address.get(&(node, address)).copied();
-        at(address).or_else(|| at(wildcard(address)))
+        let all = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), address.port());
+        at(address).or_else(|| at(wildcard(address))).or_else(|| at(all).filter(|_| is_dual))
     }
 
     /// The sockets of `node`, ordered by address.
@@ -60,14 +61,30 @@ impl<T: Default> SocketTable<T> {
     }
 
     /// Whether a bind to `address` of `node` conflicts with a socket. As on Linux, a socket on the wildcard address
-    /// takes its port on each address.
-    pub(super) fn is_taken(&self, node: NodeId, address: SocketAddr) -> bool {
-        if address == wildcard(address) {
-            self.of_node(node).any(|(other, _)| wildcard(other) == address)
-        } else {
-            self.find(node, address).is_some()
-        }
+    /// takes its port on each address. If sockets are dual-stack, `[::]` covers IPv4 too.
+    pub(super) fn is_taken(&self, node: NodeId, address: SocketAddr, is_dual: bool) -> bool {
+        let is_covered = |other: SocketAddr| {
+            wildcard(other) == address || is_dual && address.is_ipv6() && other.port() == address.port()
+        };
+        self.find(node, address, is_dual).is_some()
+            || address == wildcard(address) && self.of_node(node).any(|(other, _)| is_covered(other))
     }
+}
+
+/// The form in which a dual-stack socket with the address `own` shows `address`.
+pub(super) fn as_seen_by(own: SocketAddr, address: SocketAddr, is_dual: bool) -> SocketAddr {
+    match address.ip() {
+        IpAddr::V4(ip) if is_dual && own.is_ipv6() => (ip.to_ipv6_mapped(), address.port()).into(),
+        _ => address,
+    }
+}
+
+/// Converts an IPv4 address that is mapped into IPv6 back, if sockets are dual-stack.
+pub(super) fn unmapped(mut address: SocketAddr, is_dual: bool) -> SocketAddr {
+    if is_dual {
+        address.set_ip(address.ip().to_canonical());
+    }
+    address
 }
 
 /// The unspecified address of the same family and port, at which a socket listens on all addresses of its node.

@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::link::{Gate, LinkFault, LinkId, Stop, link_between};
 use super::slab::{Slab, SlotId};
-use super::socket_table::SocketTable;
+use super::socket_table::{SocketTable, as_seen_by, unmapped};
 use super::{NetDue, Network};
 use crate::kernel::event_queue::EventId;
 use crate::kernel::fault_log::FaultFamily;
@@ -162,8 +162,8 @@ impl Network {
         node: NodeId,
         wanted: SocketAddr,
     ) -> Result<(SocketId, SocketAddr), ErrorKind> {
-        let address =
-            self.interfaces.free_address(node, wanted, |address| self.udp.sockets.is_taken(node, address))?;
+        let is_taken = |address| self.udp.sockets.is_taken(node, address, self.has_linux_sockets);
+        let address = self.interfaces.free_address(node, wanted, is_taken)?;
         let (slot, socket) = self.udp.sockets.bind(node, address);
         socket.node = node;
         socket.address = address;
@@ -184,6 +184,7 @@ impl Network {
     ) -> Result<usize, ErrorKind> {
         let state = self.udp.sockets.get(socket.0).ok_or(ErrorKind::NotConnected)?;
         let (node, mut from) = (state.node, state.address);
+        let to = unmapped(to, self.has_linux_sockets);
         if bytes.len() > self.settings.limits.datagram_bytes_max {
             return Err(ErrorKind::InvalidInput);
         }
@@ -290,11 +291,16 @@ impl Network {
         }
         let address = datagram.to;
         let (digest, is_copy) = (datagram.digest, datagram.is_copy);
-        let socket = self.udp.sockets.find(node, address).and_then(|id| self.udp.sockets.get_mut(id));
+        let socket = self
+            .udp
+            .sockets
+            .find(node, address, self.has_linux_sockets)
+            .and_then(|id| self.udp.sockets.get_mut(id));
         let Some(socket) = socket.filter(|socket| socket.mailbox.len() < self.settings.limits.mailbox) else {
             self.drop_datagram(kernel, slot);
             return;
         };
+        datagram.from = as_seen_by(socket.address, datagram.from, self.has_linux_sockets);
         socket.mailbox.push_back(slot);
         kernel.to_wake.append(&mut socket.receivers);
         trace_events::delivered(kernel, node, message, digest);

@@ -19,23 +19,27 @@ pub(crate) enum Version {
     V5,
     /// The restart of a service waits for its grace period. Earlier lines do that too, and their replay says so.
     V6,
+    /// On the providers, `[::]` serves IPv4 too, and a write to a departed reader gives `BrokenPipe`.
+    V7,
 }
 
 impl Version {
-    /// The version of a new line. The last one changes only the runs of a Compose file.
+    /// The version of a new line. The last one changes only the runs of a Rust test.
     pub(crate) const fn current(kind: TestKind) -> Self {
-        if matches!(kind, TestKind::Rust) { Self::V5 } else { Self::V6 }
+        if matches!(kind, TestKind::Rust) { Self::V7 } else { Self::V6 }
     }
 
     /// The version that wrote a replay line with `config`, for the test whose description has this `hash`, and the date
-    /// of its run. A line of another test counts as the last version with a date, or the last one without.
-    pub(crate) fn of(config: u64, hash: u64) -> (Self, Date) {
+    /// of its run. A line of another test counts as the `current` version if it has a date, and otherwise as the last
+    /// version without one.
+    pub(crate) fn of(config: u64, hash: u64, current: Self) -> (Self, Date) {
         let undated =
             [Self::V1, Self::V2, Self::V3].into_iter().find(|it| it.config(hash, Date::FIXED) == config);
         match (undated, Date::from_digits((config >> 32) as u32)) {
             (None, Some(date)) => {
-                let earlier = [Self::V4, Self::V5].into_iter().find(|it| it.config(hash, date) == config);
-                (earlier.unwrap_or(Self::V6), date)
+                let earlier =
+                    [Self::V4, Self::V5, Self::V6].into_iter().find(|it| it.config(hash, date) == config);
+                (earlier.unwrap_or(current), date)
             }
             _ => (undated.unwrap_or(Self::V3), Date::FIXED),
         }
@@ -56,6 +60,7 @@ impl Version {
             Self::V4 => u64::from(date.to_digits()) << 32 | hash & 0xffff_ffff,
             Self::V5 => Self::V4.config(hash, date) ^ 0x0500_0005,
             Self::V6 => Self::V4.config(hash, date) ^ 0x0600_0006,
+            Self::V7 => Self::V4.config(hash, date) ^ 0x0700_0007,
         }
     }
 }

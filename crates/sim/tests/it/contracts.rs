@@ -71,6 +71,7 @@ fn the_network_passes_the_contract_suite() {
         let config = WorldConfig::new(seed);
         contract::check(&Fresh { config }, &contract::network::cases());
         contract::check(&Fresh { config: WorldConfig::new(seed) }, &contract::network::reset_cases());
+        contract::check(&Fresh { config: WorldConfig::new(seed) }, &contract::network::linux_cases());
     }
 }
 

@@ -3,7 +3,9 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider};
+use samestep_provider_traits::{
+    File, NetworkProvider, OpenOptions, Providers, StorageProvider, TcpListener, TcpStream,
+};
 use samestep_sim::{Chaos, Check, Test};
 
 fn search(seeds: usize) -> Check {
@@ -59,6 +61,32 @@ fn lines_with_and_without_decisions_reproduce_their_runs() {
         assert!(report.replays().next().unwrap().1.is_some(), "{}", report.text());
         assert!(!report.text().contains("another test configuration"), "{}", report.text());
     }
+}
+
+/// Fails with the results that depend on the version of its line.
+fn sockets(test: &mut Test) {
+    test.client("user", |node| async move {
+        let network = node.network();
+        let (_all, one) = (network.bind_to("[::]:80").await?, network.bind_to("127.0.0.1:81").await?);
+        let connected = network.connect_to("127.0.0.1:80").await.map(drop).map_err(|error| error.kind());
+        let stream = network.connect_to("127.0.0.1:81").await?;
+        drop(one.accept().await?);
+        loop {
+            node.sleep(Duration::from_secs(1)).await;
+            if let Err(error) = stream.write("x").await.0 {
+                panic!("{connected:?}, {:?}", error.kind());
+            }
+        }
+    });
+}
+
+/// The line and its message are those of version 0.1.3.
+#[test]
+fn only_new_lines_have_the_sockets_of_linux() {
+    let failure = failure_of("9010427047878541911@20250101a11d5800:", sockets).unwrap_or_default();
+    assert!(failure.ends_with("Err(ConnectionRefused), ConnectionReset"), "{failure}");
+    let report = search(1).report(sockets);
+    assert!(report.failures().any(|it| it.to_string().contains("Ok(()), BrokenPipe")), "{}", report.text());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The providers under the names that programs written for moonpool-sim use. docs/sim-seed-api.md maps these names.
+//! The providers under the names that programs written for moonpool-sim use.
 //! `TokioRunner` and `TokioReport` are tested in `runner`.
 
 #![expect(

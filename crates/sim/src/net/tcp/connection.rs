@@ -98,7 +98,8 @@ pub(crate) struct End {
     /// Whether a program, or the backlog of a listening socket, owns the end. Without an owner, the operating system
     /// answers the messages to it.
     pub(crate) is_owned: bool,
-    /// Whether the end has failed on a node with a program of guest. As on Linux, it can still read all that has arrived.
+    /// Whether the end has failed after the end of its input, or on a node with a program of guest. As on Linux, it can
+    /// still read all that has arrived.
     pub(crate) keeps_input: bool,
     pub(crate) timeouts: Timeouts,
     /// `reader` waits to connect or read, and `writer` waits to write.

@@ -10,6 +10,7 @@ use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId, Wait};
 use crate::net::link::LinkId;
 use crate::net::slab::SlotId;
+use crate::net::socket_table::as_seen_by;
 use crate::net::{NetDue, Network};
 
 /// Identifies a listening socket.
@@ -61,8 +62,8 @@ impl Network {
         node: NodeId,
         wanted: SocketAddr,
     ) -> Result<(ListenerId, SocketAddr), ErrorKind> {
-        let address =
-            self.interfaces.free_address(node, wanted, |address| self.listeners.is_taken(node, address))?;
+        let is_taken = |address| self.listeners.is_taken(node, address, self.has_linux_sockets);
+        let address = self.interfaces.free_address(node, wanted, is_taken)?;
         let (slot, listener) = self.listeners.bind(node, address);
         listener.node = node;
         listener.address = address;
@@ -88,8 +89,9 @@ impl Network {
             // The connection is gone if its node crashed in between.
             let Some(connection) = self.connections.get(end.connection) else { continue };
             if connection.end(end.side).is_owned {
-                let (local, peer) =
-                    (connection.end(end.side).address, connection.end(end.side.other()).address);
+                let [local, peer] = [end.side, end.side.other()].map(|side| {
+                    as_seen_by(state.address, connection.end(side).address, self.has_linux_sockets)
+                });
                 return Poll::Ready(Ok(Accepted { end, local, peer }));
             }
         }

@@ -21,13 +21,14 @@ use super::slab::SlotId;
 use super::{NetDue, Network};
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::{Kernel, NodeId};
+use crate::net::socket_table::{as_seen_by, unmapped};
 use crate::net::tcp::connection::{Connection, End, EndId, SegmentKind, Side, TcpState, Writing};
 use crate::net::tcp::listen::{Accepted, ListenerId};
 use crate::net::trace_events;
 use crate::random::choice::ChoiceFamily;
 
 impl Network {
-    /// Starts to connect `node` to `address`. The caller owns the returned end, and polls it with
+    /// Starts to connect `node` to `peer`. The caller owns the returned end, and polls it with
     /// [`Self::connect_outcome`].
     ///
     /// # Errors
@@ -37,8 +38,9 @@ impl Network {
         &mut self,
         kernel: &mut Kernel<E>,
         node: NodeId,
-        address: SocketAddr,
+        peer: SocketAddr,
     ) -> Result<Accepted, ErrorKind> {
+        let address = unmapped(peer, self.has_linux_sockets);
         let to = self.interfaces.node_of(node, address.ip());
         let number = self.connections.next_number();
         trace_events::connecting(kernel, number, to);
@@ -57,6 +59,7 @@ impl Network {
         };
         let far = End { node: to, address, link: links[1], link_in: links[0], ..End::default() };
         let end = self.connections.insert(number, [near, far], is_stable);
+        let local = as_seen_by(peer, local, self.has_linux_sockets);
         let hangs = !is_stable && self.connect_fault(kernel, end) == ConnectFault::Hang;
         let nanos = if self.has_linux_timers(node) {
             duration_nanos(backoff::CONNECT_TIMEOUT)
@@ -68,13 +71,13 @@ impl Network {
         if hangs && self.has_linux_timers(node) {
             self.lose_first_syns(kernel, end);
         } else if hangs {
-            return Ok(Accepted { end, local, peer: address });
+            return Ok(Accepted { end, local, peer });
         }
         self.send_control(kernel, end, SegmentKind::Syn);
         if self.settings.chaos.is_on {
             self.roll_partition(kernel, links[0]);
         }
-        Ok(Accepted { end, local, peer: address })
+        Ok(Accepted { end, local, peer })
     }
 
     fn connect_fault<E>(&mut self, kernel: &mut Kernel<E>, end: EndId) -> ConnectFault {
@@ -120,7 +123,11 @@ impl Network {
         if is_refused {
             kernel.fault(FaultFamily::ConnectRefused, Some(node), || format!("connection {number}"));
         }
-        let listener = if is_refused { None } else { self.listeners.find(node, address).map(ListenerId) };
+        let listener = if is_refused {
+            None
+        } else {
+            self.listeners.find(node, address, self.has_linux_sockets).map(ListenerId)
+        };
         let is_queued = listener.is_some_and(|listener| self.queue_connection(kernel, listener, far, link));
         if is_queued {
             let end = self.connections.get_mut(far.connection).expect("looked up above").end_mut(far.side);
@@ -188,7 +195,7 @@ impl Network {
         state.timeouts.cancel(kernel);
         kernel.wake(state.reader.take());
         kernel.wake(state.writer.take());
-        state.keeps_input = self.interfaces[node].runs_program;
+        state.keeps_input = self.interfaces[node].runs_program || kind == ErrorKind::BrokenPipe;
         if !state.keeps_input {
             connection.flow_mut(end.side.other()).forget_arrived();
         }

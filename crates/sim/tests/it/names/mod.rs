@@ -1,5 +1,4 @@
-//! Each public name in the documentation of moonpool-sim, with a test of its effect. docs/sim-seed-api.md maps the
-//! names to the paths here, and to the tests here and elsewhere.
+//! Each public name in the documentation of moonpool-sim, with a test of its effect.
 
 mod chaos;
 mod events;
