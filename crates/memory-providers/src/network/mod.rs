@@ -122,26 +122,36 @@ fn take_address<T>(
         .ok_or_else(|| io::ErrorKind::AddrInUse.into())
 }
 
-/// The socket bound to `address`, or to all addresses (`0.0.0.0`, `::`) with the same port.
+/// The socket that receives what is sent to `address`.
 fn find_socket<T>(sockets: &BTreeMap<SocketAddr, Weak<T>>, address: SocketAddr) -> Option<Rc<T>> {
-    sockets.get(&address).or_else(|| sockets.get(&all_with_port(address))).and_then(Weak::upgrade)
+    covering(address).find_map(|address| sockets.get(&address)).and_then(Weak::upgrade)
 }
 
 /// Whether one of the sockets at `taken` keeps another one from `address`. As on Linux, a socket on all addresses takes
 /// its port on each of them.
 fn is_taken<T>(taken: &BTreeMap<SocketAddr, T>, address: SocketAddr) -> bool {
-    let all = all_with_port(address);
-    if address == all {
-        return taken.keys().any(|other| all_with_port(*other) == all);
-    }
-    taken.contains_key(&address) || taken.contains_key(&all)
+    covering(address).any(|other| taken.contains_key(&other))
+        || address.ip().is_unspecified() && taken.keys().any(|other| covering(*other).any(|it| it == address))
 }
 
-/// The unspecified address of the same family, with the same port.
-fn all_with_port(address: SocketAddr) -> SocketAddr {
-    let all: IpAddr =
-        if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    SocketAddr::new(all, address.port())
+/// The addresses at which a socket serves `address`. As with the defaults of Linux, `[::]` serves IPv4 too.
+fn covering(address: SocketAddr) -> impl Iterator<Item = SocketAddr> {
+    let all_of_ipv4 = address.is_ipv4().then_some(Ipv4Addr::UNSPECIFIED.into());
+    let ips = [Some(address.ip()), all_of_ipv4, Some(Ipv6Addr::UNSPECIFIED.into())];
+    ips.into_iter().flatten().map(move |ip| SocketAddr::new(ip, address.port()))
+}
+
+/// Converts an IPv4 address that is mapped into IPv6 back.
+fn unmapped(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
+}
+
+/// The form in which a socket with the address `own` shows `address`.
+fn as_seen_by(own: SocketAddr, address: SocketAddr) -> SocketAddr {
+    match address.ip() {
+        IpAddr::V4(ip) if own.is_ipv6() => SocketAddr::new(ip.to_ipv6_mapped().into(), address.port()),
+        _ => address,
+    }
 }
 
 /// Adds a task that waits at a socket. Several tasks can wait, and all are woken.

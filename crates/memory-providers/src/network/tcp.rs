@@ -1,4 +1,4 @@
-//! TCP: one backlog per listener, and two pipes per connection.
+//! TCP: one backlog per listener, and two sides per connection, which end it as Linux does.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -12,7 +12,7 @@ use std::task::{Context, Poll, Waker, ready};
 
 use samestep_provider_traits::{BufResult, IoBuf, IoBufMut, TcpListener, TcpStream};
 
-use super::{Ports, add_waiter, find_socket, take_address};
+use super::{Ports, add_waiter, as_seen_by, find_socket, take_address, unmapped};
 use crate::executor::Core;
 
 /// A listening socket of a [`MemoryNetworkProvider`](super::MemoryNetworkProvider).
@@ -89,14 +89,16 @@ pub struct MemoryTcpStream {
 }
 
 impl MemoryTcpStream {
-    pub(super) fn connect(ports: &Ports, address: SocketAddr) -> io::Result<Self> {
+    pub(super) fn connect(ports: &Ports, peer: SocketAddr) -> io::Result<Self> {
+        let address = unmapped(peer);
         let backlog = find_socket(&ports.listeners.borrow(), address);
         let backlog = backlog.filter(|backlog| backlog.waiting.borrow().len() < BACKLOG_MAX);
         let backlog = backlog.ok_or(io::ErrorKind::ConnectionRefused)?;
         let local = SocketAddr::new(address.ip(), ports.free_port());
-        let (one, two) = (Rc::<Pipe>::default(), Rc::<Pipe>::default());
-        let near = End { incoming: Rc::clone(&one), outgoing: Rc::clone(&two), local, peer: address };
-        let far = End { incoming: two, outgoing: one, local: address, peer: local };
+        let (one, two) = (Rc::<Side>::default(), Rc::<Side>::default());
+        let near = End { own: Rc::clone(&one), other: Rc::clone(&two), local: as_seen_by(peer, local), peer };
+        let [local, peer] = [address, local].map(|address| as_seen_by(backlog.address, address));
+        let far = End { own: two, other: one, local, peer };
         backlog.waiting.borrow_mut().push_back(Self { end: Rc::new(far), core: Rc::clone(&ports.core) });
         let acceptors = backlog.acceptors.take();
         acceptors.into_iter().for_each(Waker::wake);
@@ -122,7 +124,7 @@ impl TcpStream for MemoryTcpStream {
             ready!(Pin::new(&mut budget).poll(cx));
 
             let target = buf.as_mut().expect("a future must not be polled after it has completed");
-            let count = ready!(end.incoming.poll_read(cx, target));
+            let count = ready!(end.poll_read(cx, target));
             Poll::Ready((count, buf.take().expect("the buffer must be there until the operation completes")))
         })
     }
@@ -135,7 +137,7 @@ impl TcpStream for MemoryTcpStream {
             ready!(Pin::new(&mut budget).poll(cx));
 
             let bytes = buf.as_ref().expect("a future must not be polled after it has completed").as_bytes();
-            let count = ready!(end.outgoing.poll_write(cx, bytes));
+            let count = ready!(end.poll_write(cx, bytes));
             Poll::Ready((count, buf.take().expect("the buffer must be there until the operation completes")))
         })
     }
@@ -145,7 +147,7 @@ impl TcpStream for MemoryTcpStream {
         if first.is_some() && self.poll_budget(cx).is_pending() {
             return Some(Poll::Pending);
         }
-        Some(self.end.outgoing.poll_write(cx, first.map_or(&[], |slice| slice)))
+        Some(self.end.poll_write(cx, first.map_or(&[], |slice| slice)))
     }
 
     fn shutdown(&self) -> impl Future<Output = io::Result<()>> + use<> {
@@ -153,12 +155,16 @@ impl TcpStream for MemoryTcpStream {
         let budget = self.core.spend_budget();
         async move {
             budget.await;
-            end.outgoing.end();
+            if end.own.is_closed.get() {
+                return Err(io::ErrorKind::NotConnected.into());
+            }
+            end.shut_down();
             Ok(())
         }
     }
 
     async fn close(self) -> io::Result<()> {
+        self.end.shut_down();
         self.end.hang_up();
         self.core.spend_budget().await;
         Ok(())
@@ -171,11 +177,11 @@ impl TcpStream for MemoryTcpStream {
     }
 
     fn poll_failure(&self, cx: &mut Context<'_>) -> Poll<io::ErrorKind> {
-        if self.end.incoming.is_reset.get() {
+        if self.end.own.is_reset.get() {
             return Poll::Ready(io::ErrorKind::ConnectionReset);
         }
-        if self.end.incoming.has_ended.get() {
-            self.end.incoming.reader.replace(Some(cx.waker().clone()));
+        if self.end.own.has_input_ended.get() {
+            self.end.own.reader.replace(Some(cx.waker().clone()));
         }
         Poll::Pending
     }
@@ -195,24 +201,83 @@ impl TcpStream for MemoryTcpStream {
 
 /// State that all handles to one end share.
 struct End {
-    incoming: Rc<Pipe>,
-    outgoing: Rc<Pipe>,
+    own: Rc<Side>,
+    other: Rc<Side>,
     local: SocketAddr,
     peer: SocketAddr,
 }
 
 impl End {
+    fn poll_write(&self, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        if self.own.is_shut.get() || self.own.is_reset.get() {
+            return Poll::Ready(Err(self.own.error.take().unwrap_or(io::ErrorKind::BrokenPipe).into()));
+        }
+        if self.other.is_closed.get() && !buf.is_empty() {
+            // The writer learns only from the answer to these bytes that nobody reads them.
+            self.own.receive_reset();
+            return Poll::Ready(Ok(buf.len().min(BUFFER_BYTES_MAX)));
+        }
+        let mut bytes = self.other.input.borrow_mut();
+        let count = buf.len().min(BUFFER_BYTES_MAX - bytes.len());
+        if count == 0 && !buf.is_empty() {
+            self.own.writer.replace(Some(cx.waker().clone()));
+            return Poll::Pending;
+        }
+        bytes.extend(&buf[..count]);
+        drop(bytes);
+        wake(&self.other.reader);
+        Poll::Ready(Ok(count))
+    }
+
+    fn poll_read<B: IoBufMut>(&self, cx: &mut Context<'_>, buf: &mut B) -> Poll<io::Result<usize>> {
+        let own = &self.own;
+        if buf.bytes_total() == 0 {
+            return Poll::Ready(Ok(0));
+        }
+        if own.is_closed.get() {
+            return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
+        }
+        let mut bytes = own.input.borrow_mut();
+        if bytes.is_empty() && !own.has_input_ended.get() {
+            if let Some(kind) = own.error.take() {
+                return Poll::Ready(Err(kind.into()));
+            }
+            if !own.is_reset.get() {
+                own.reader.replace(Some(cx.waker().clone()));
+                return Poll::Pending;
+            }
+        }
+        let count = buf.fill_from(bytes.as_slices().0);
+        bytes.drain(..count);
+        drop(bytes);
+        wake(&self.other.writer);
+        Poll::Ready(Ok(count))
+    }
+
+    fn shut_down(&self) {
+        if !self.own.is_shut.replace(true) && !self.own.is_reset.get() {
+            self.other.has_input_ended.set(true);
+            wake(&self.other.reader);
+            wake(&self.own.writer);
+        }
+    }
+
     fn hang_up(&self) {
-        if self.incoming.abandon() == Unread::Some {
-            self.outgoing.reset();
+        if self.own.input.borrow().is_empty() {
+            self.shut_down();
+            self.own.close();
         } else {
-            self.outgoing.end();
+            self.reset();
         }
     }
 
     fn reset(&self) {
-        self.incoming.abandon();
-        self.outgoing.reset();
+        let has_ended = self.own.is_reset.get() || self.own.is_shut.get() && self.own.has_input_ended.get();
+        if !self.own.is_closed.get() && !has_ended {
+            self.other.receive_reset();
+        }
+        self.own.close();
+        wake(&self.other.writer);
     }
 }
 
@@ -222,86 +287,45 @@ impl Drop for End {
     }
 }
 
-/// Bytes in flight in one direction.
+/// What the operating system keeps for one end.
 #[derive(Default)]
-struct Pipe {
-    bytes: RefCell<VecDeque<u8>>,
-    /// The writer is done: reads after the last byte return the end of the stream.
-    has_ended: Cell<bool>,
-    /// The reader is gone.
-    is_abandoned: Cell<bool>,
-    /// The writer reset the connection: reads fail.
+struct Side {
+    /// Bytes that have arrived. They stay readable after a reset.
+    input: RefCell<VecDeque<u8>>,
+    /// The peer has shut down: reads after the last byte return the end of the stream.
+    has_input_ended: Cell<bool>,
+    /// This end sends no more.
+    is_shut: Cell<bool>,
+    /// This end reads no more either.
+    is_closed: Cell<bool>,
     is_reset: Cell<bool>,
+    /// The result of a reset, which only the first call reports.
+    error: Cell<Option<io::ErrorKind>>,
     reader: RefCell<Option<Waker>>,
     writer: RefCell<Option<Waker>>,
 }
 
-/// Whether closing a pipe discarded unread bytes.
-#[derive(PartialEq)]
-enum Unread {
-    None,
-    Some,
-}
-
-impl Pipe {
-    fn poll_read<B: IoBufMut>(&self, cx: &mut Context<'_>, buf: &mut B) -> Poll<io::Result<usize>> {
-        if buf.bytes_total() == 0 {
-            return Poll::Ready(Ok(0));
+impl Side {
+    fn receive_reset(&self) {
+        if !self.is_closed.get() && !self.is_reset.replace(true) {
+            let has_left = self.has_input_ended.get();
+            self.error.set(Some(if has_left {
+                io::ErrorKind::BrokenPipe
+            } else {
+                io::ErrorKind::ConnectionReset
+            }));
+            wake(&self.reader);
+            wake(&self.writer);
         }
-        if self.is_reset.get() {
-            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
-        }
-        if self.is_abandoned.get() {
-            return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
-        }
-        let mut bytes = self.bytes.borrow_mut();
-        if bytes.is_empty() {
-            if self.has_ended.get() {
-                buf.fill_from(&[]);
-                return Poll::Ready(Ok(0));
-            }
-            self.reader.replace(Some(cx.waker().clone()));
-            return Poll::Pending;
-        }
-        let count = buf.fill_from(bytes.as_slices().0);
-        bytes.drain(..count);
-        drop(bytes);
-        wake(&self.writer);
-        Poll::Ready(Ok(count))
     }
 
-    fn poll_write(&self, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        if self.has_ended.get() || self.is_reset.get() || self.is_abandoned.get() {
-            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
-        }
-        let mut bytes = self.bytes.borrow_mut();
-        let count = buf.len().min(PIPE_BYTES_MAX - bytes.len());
-        if count == 0 && !buf.is_empty() {
-            self.writer.replace(Some(cx.waker().clone()));
-            return Poll::Pending;
-        }
-        bytes.extend(&buf[..count]);
-        drop(bytes);
-        wake(&self.reader);
-        Poll::Ready(Ok(count))
-    }
-
-    fn end(&self) {
-        self.has_ended.set(true);
+    fn close(&self) {
+        self.is_shut.set(true);
+        self.is_closed.set(true);
+        self.error.set(None);
+        self.input.take();
         wake(&self.reader);
         wake(&self.writer);
-    }
-
-    fn reset(&self) {
-        self.is_reset.set(true);
-        self.end();
-    }
-
-    fn abandon(&self) -> Unread {
-        let is_first = !self.is_abandoned.replace(true);
-        wake(&self.reader);
-        wake(&self.writer);
-        if is_first && !self.bytes.take().is_empty() { Unread::Some } else { Unread::None }
     }
 }
 
@@ -312,4 +336,4 @@ fn wake(waiter: &RefCell<Option<Waker>>) {
 }
 
 const BACKLOG_MAX: usize = 128;
-const PIPE_BYTES_MAX: usize = 64 * 1024;
+const BUFFER_BYTES_MAX: usize = 64 * 1024;

@@ -11,7 +11,7 @@ use std::task::{Poll, Waker};
 
 use samestep_provider_traits::{BufResult, IoBuf, IoBufMut, UdpSocket};
 
-use super::{Ports, add_waiter, find_socket, take_address};
+use super::{Ports, add_waiter, as_seen_by, find_socket, take_address, unmapped};
 
 /// A UDP socket of a [`MemoryNetworkProvider`](super::MemoryNetworkProvider).
 pub struct MemoryUdpSocket {
@@ -96,16 +96,25 @@ fn deliver(ports: &Ports, sender: SocketAddr, target: SocketAddr, datagram: &[u8
         let message = format!("the datagram has {len} bytes, more than the maximum of {DATAGRAM_BYTES_MAX}");
         return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
     }
-    // A socket on all addresses sends from the one that reaches the target. If the target is of the other family, only
-    // the unspecified address leads back.
-    let is_on_all = sender.ip().is_unspecified() && sender.is_ipv4() == target.is_ipv4();
-    let sender = if is_on_all { SocketAddr::new(target.ip(), sender.port()) } else { sender };
+    if sender.is_ipv4() && target.is_ipv6() {
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "an IPv4 socket cannot send to an IPv6 address",
+        ));
+    }
+    let target = unmapped(target);
+    // A socket on all addresses sends from the one that reaches the target.
+    let sender =
+        if sender.ip().is_unspecified() { SocketAddr::new(target.ip(), sender.port()) } else { sender };
+    if sender.is_ipv4() != target.is_ipv4() {
+        return Err(io::ErrorKind::NetworkUnreachable.into());
+    }
     // A datagram is lost if no socket has the address, or if the mailbox is full.
     let mailbox = find_socket(&ports.sockets.borrow(), target);
     if let Some(mailbox) = mailbox
         && mailbox.datagrams.borrow().len() < MAILBOX_MAX
     {
-        mailbox.datagrams.borrow_mut().push_back((datagram.to_vec(), sender));
+        mailbox.datagrams.borrow_mut().push_back((datagram.to_vec(), as_seen_by(mailbox.address, sender)));
         let receivers = mailbox.receivers.take();
         receivers.into_iter().for_each(Waker::wake);
     }

@@ -181,7 +181,10 @@ impl File for MemoryFile {
     }
 
     fn allocate(&self, length: u64) -> impl Future<Output = io::Result<()>> + use<> {
-        self.operate(move |open| if open.metadata()?.len < length { open.set_len(length) } else { Ok(()) })
+        self.operate(move |open| {
+            open.check_writable()?;
+            if open.metadata()?.len < length { open.set_len(length) } else { Ok(()) }
+        })
     }
 
     fn set_len(&self, length: u64) -> impl Future<Output = io::Result<()>> + use<> {

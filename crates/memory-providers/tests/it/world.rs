@@ -175,7 +175,8 @@ fn ipv6_wildcard_socket_receives_ipv4_replies() {
         client.send_to("question", server.local_addr().unwrap()).await.0.unwrap();
         let (_, asking) = server.recv_from(vec![0; 8]).await.0.unwrap();
         server.send_to("answer", asking).await.0.unwrap();
-        assert_eq!(client.recv_from(vec![0; 8]).await.0.unwrap(), (6, server.local_addr().unwrap()));
+        let mapped = "[::ffff:127.0.0.1]:53".parse().unwrap();
+        assert_eq!(client.recv_from(vec![0; 8]).await.0.unwrap(), (6, mapped));
     });
 }
 
