@@ -23,7 +23,8 @@ pub trait NetworkProvider: Clone + 'static {
     /// Listens on `address`. Port 0 picks a free port, see [`TcpListener::local_addr`].
     ///
     /// Once this returns, peers can connect before [`TcpListener::accept`] is called: the backlog holds at least 128
-    /// connections.
+    /// connections. With the defaults of Linux, a socket on `[::]` also serves IPv4, and shows such peers as
+    /// `[::ffff:a.b.c.d]`.
     ///
     /// # Errors
     ///

@@ -22,12 +22,14 @@ pub mod kernel;
 pub mod lmdb;
 mod long;
 mod mount;
+mod network;
 pub mod piers;
 mod skip;
 mod wait;
 
 pub use long::{is_long, size, sizes};
 pub use mount::Mount;
+pub use network::dual_stack;
 pub use skip::{Capability, Missing, skip};
 pub use wait::{HANG_TIMEOUT, wait_until};
 

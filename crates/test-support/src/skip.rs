@@ -49,6 +49,8 @@ capabilities! {
     LockedMemory = "locked-memory",
     /// The permission to mount a file system in a namespace.
     Mount = "mount",
+    /// IPv6 on loopback, with sockets on `[::]` that serve IPv4 too.
+    DualStack = "dual-stack",
     /// The sources of the standard library.
     RustSource = "rust-src",
     /// Piers that Vere wrote, in the directory that `SAMESTEP_PIERS` names.

@@ -47,6 +47,7 @@ fn randomness_keeps_the_contract() {
 fn the_network_keeps_the_contract() {
     contract::check(&Memory, &contract::network::cases());
     contract::check(&Memory, &contract::network::reset_cases());
+    contract::check(&Memory, &contract::network::linux_cases());
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::io::{ErrorKind, IoSlice};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
@@ -48,6 +48,17 @@ pub fn reset_cases<H: Harness>() -> Vec<Case<H>> {
     vec![case!(a_reset_is_an_error_at_the_peer), case!(a_reset_ends_the_calls_of_other_handles)]
 }
 
+/// The test cases for networks that behave like Linux with IPv6 and its default settings. Pass them to
+/// [`check`](super::check).
+pub fn linux_cases<H: Harness>() -> Vec<Case<H>> {
+    vec![
+        case!(a_listener_on_all_addresses_serves_ipv4),
+        case!(a_socket_on_all_addresses_serves_ipv4),
+        case!(a_write_to_a_departed_reader_breaks_the_pipe_of_the_next),
+    ]
+}
+
+const ALL_ADDRESSES: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0);
 const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 type Listener<P> = <<P as Providers>::Network as NetworkProvider>::TcpListener;
@@ -264,6 +275,43 @@ async fn writes_to_a_closed_peer_fail_in_the_end<P: Providers>(world: P) {
         settle(&world).await;
     }
     panic!("1000 writes to a closed peer succeeded, but one of them must fail");
+}
+
+async fn a_write_to_a_departed_reader_breaks_the_pipe_of_the_next<P: Providers>(world: P) {
+    let (near, far) = pair(&world).await;
+    drop(far);
+    assert_eq!(read_to_end(&world, &near).await, b"");
+    write(&world, &near, b"lost").await;
+    for _ in 0..1000 {
+        settle(&world).await;
+        if let (Err(error), _) = bounded(&world, "write", near.write("x")).await {
+            assert_eq!(error.kind(), ErrorKind::BrokenPipe);
+            assert_eq!(read_to_end(&world, &near).await, b"", "the end of the stream must stay readable");
+            return;
+        }
+    }
+    panic!("1000 writes to a closed peer succeeded, but one of them must fail");
+}
+
+async fn a_listener_on_all_addresses_serves_ipv4<P: Providers>(world: P) {
+    let listener = bounded(&world, "bind", world.network().bind(ALL_ADDRESSES)).await.unwrap();
+    let address = SocketAddr::new(ANY_PORT.ip(), listener.local_addr().unwrap().port());
+    let taken = bounded(&world, "bind", world.network().bind(address)).await;
+    assert_eq!(taken.err().map(|error| error.kind()), Some(ErrorKind::AddrInUse));
+    let near = connect(&world, address).await;
+    let (_far, peer) = bounded(&world, "accept", listener.accept()).await.unwrap();
+    assert_eq!(peer, (Ipv4Addr::LOCALHOST.to_ipv6_mapped(), near.local_addr().unwrap().port()).into());
+}
+
+async fn a_socket_on_all_addresses_serves_ipv4<P: Providers>(world: P) {
+    let server = world.network().bind_udp(ALL_ADDRESSES).await.unwrap();
+    let client = world.network().bind_udp(ANY_PORT).await.unwrap();
+    let address = SocketAddr::new(ANY_PORT.ip(), server.local_addr().unwrap().port());
+    client.send_to("ping", address).await.0.unwrap();
+    let (_, sender) = bounded(&world, "receive", server.recv_from(vec![0; 9])).await.0.unwrap();
+    assert_eq!(sender, (Ipv4Addr::LOCALHOST.to_ipv6_mapped(), client.local_addr().unwrap().port()).into());
+    server.send_to("reply", sender).await.0.unwrap();
+    assert_eq!(bounded(&world, "receive", client.recv_from(vec![0; 9])).await.0.unwrap(), (5, address));
 }
 
 async fn a_read_into_no_room_reads_nothing<P: Providers>(world: P) {

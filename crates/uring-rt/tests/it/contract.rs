@@ -28,6 +28,9 @@ fn the_network_keeps_the_contract() {
     for machine in &machines() {
         contract::check(machine, &contract::network::cases());
         contract::check(machine, &contract::network::reset_cases());
+        if samestep_test_support::dual_stack().inspect_err(samestep_test_support::skip).is_ok() {
+            contract::check(machine, &contract::network::linux_cases());
+        }
     }
 }
 
