@@ -197,6 +197,17 @@ fn a_wait_for_a_reset_after_the_end_of_the_stream_is_no_deadlock() {
 }
 
 #[test]
+fn a_close_lingers_after_a_shutdown_until_the_node_has_sent() {
+    let mut files = files();
+    let (socket, handle) = connection(&mut files);
+    files.write(socket, b"pears").unwrap();
+    files.shut_down(socket, false, true).unwrap();
+    assert_eq!((files.drain(socket), files.readiness(socket) & ready::OUT), (Err(libc::EAGAIN), 0));
+    answer(&mut files, handle, Outcome::Sent(Ok(5)));
+    assert_eq!((files.readiness(socket) & ready::OUT, files.drain(socket)), (ready::OUT, Ok(())));
+}
+
+#[test]
 fn a_deferred_accept_warns() {
     let mut files = files();
     let socket = files.open_socket(Family::V4, true);

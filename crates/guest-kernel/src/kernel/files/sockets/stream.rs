@@ -51,6 +51,8 @@ struct Remote {
     unsent: usize,
     /// Whether a call waits for `unsent` to shrink, and is counted in `Network::full_connections`.
     is_full: bool,
+    /// Whether the last close(2) waits for `unsent` to become 0.
+    is_lingering: bool,
     /// The error of a send. It takes effect after the bytes that the node has yet to pass on.
     failure: Option<Errno>,
 }
@@ -61,7 +63,14 @@ impl Connection {
     }
 
     pub(super) fn remote(handle: Handle, peer_address: Address) -> Self {
-        let remote = Remote { handle, is_receiving: false, unsent: 0, is_full: false, failure: None };
+        let remote = Remote {
+            handle,
+            is_receiving: false,
+            unsent: 0,
+            is_full: false,
+            is_lingering: false,
+            failure: None,
+        };
         Self::new(Peer::Remote(remote), peer_address)
     }
 
@@ -255,7 +264,7 @@ impl Files {
         let is_tcp = connection.ending.is_tcp();
         match connection.peer {
             Peer::Remote(Remote { handle, .. }) if sends_fin => {
-                self.requests.push(handle, Operation::Shutdown)
+                self.requests.push(handle, Operation::Shutdown);
             }
             Peer::Local(peer) => {
                 if writing {
@@ -365,11 +374,12 @@ impl Files {
 
     /// `EAGAIN` while the node has bytes of this socket to send. The socket is ready for writing after the last one.
     pub fn drain(&mut self, id: FileId) -> Result<(), Errno> {
-        let State::Connected(Connection { peer: Peer::Remote(Remote { unsent: 1.., .. }), .. }) =
-            self.socket(id)?.state
+        let State::Connected(Connection { peer: Peer::Remote(remote @ Remote { unsent: 1.., .. }), .. }) =
+            &mut self.socket(id)?.state
         else {
             return Ok(());
         };
+        remote.is_lingering = true;
         self.set_full(id, true);
         Err(libc::EAGAIN)
     }
@@ -442,6 +452,12 @@ impl Files {
 
     pub(super) fn stream_readiness(&self, socket: &Socket, connection: &Connection) -> u32 {
         let has_space = match &connection.peer {
+            // A socket that was shut down is always writable, which would end the wait at once, again and again.
+            Peer::Remote(Remote { is_lingering: true, is_full: true, .. })
+                if !connection.ending.can_write() =>
+            {
+                return 0;
+            }
             Peer::Remote(remote) => !remote.is_full,
             _ => !self.is_full(socket),
         };

@@ -158,9 +158,10 @@ pub(crate) fn perform(steps: &[Step], place: Place, index: usize, record: &mut d
         kind = if kind.is_tcp() { Kind::Tcp } else { Kind::Udp };
     }
     let mut clock = Clock::new(place, index);
-    let site = Site::new(kind, place, index);
+    let setup = Setup::new(kind, place, index);
     let is_here = |side: &Side| !matches!(place, Place::Apart(own, _) if own != *side);
-    let mut ends: Vec<_> = Side::BOTH.into_iter().filter(is_here).map(|side| End::new(&site, side)).collect();
+    let mut ends: Vec<_> =
+        Side::BOTH.into_iter().filter(is_here).map(|side| End::new(&setup, side)).collect();
     for (number, &Step(_, side, call)) in steps.iter().enumerate() {
         clock.settle();
         let result = ends.iter_mut().find(|end| end.side == side).map(|end| end.call(call, number));
@@ -213,7 +214,7 @@ impl Clock {
         match self {
             // A handshake has three packets, and a reset can follow.
             Self::Echo(echo) => {
-                (0..4).for_each(|_| _ = echo.send(&[0]).and_then(|_| echo.recv(&mut [0])).unwrap())
+                (0..4).for_each(|_| _ = echo.send(&[0]).and_then(|_| echo.recv(&mut [0])).unwrap());
             }
             Self::Slots(next) => {
                 *next += SLOT;
@@ -224,7 +225,7 @@ impl Clock {
 }
 
 /// The addresses of a sequence.
-struct Site {
+struct Setup {
     kind: Kind,
     place: Place,
     /// Those of the client and the server. A stream's client does not bind its own.
@@ -233,7 +234,7 @@ struct Site {
     _holders: Vec<OwnedFd>,
 }
 
-impl Site {
+impl Setup {
     fn new(kind: Kind, place: Place, index: usize) -> Self {
         let mut holders = Vec::new();
         let addresses = Side::BOTH.map(|side| {
@@ -295,7 +296,7 @@ impl Site {
         let Ok(internet) = SocketAddr::try_from(address.clone()) else {
             return format!(
                 "{:?}",
-                SocketAddrUnix::try_from(address).map(|it| it.path_bytes().map(|it| it.len()))
+                SocketAddrUnix::try_from(address).map(|it| it.path_bytes().map(<[u8]>::len))
             );
         };
         let [client, server] = self.addresses.clone().map(|it| SocketAddr::try_from(it).unwrap());
@@ -311,7 +312,7 @@ impl Site {
 
 /// The sockets of one side.
 struct End<'a> {
-    site: &'a Site,
+    setup: &'a Setup,
     side: Side,
     socket: Option<OwnedFd>,
     listener: Option<OwnedFd>,
@@ -322,13 +323,14 @@ struct End<'a> {
 }
 
 impl<'a> End<'a> {
-    fn new(site: &'a Site, side: Side) -> Self {
+    fn new(setup: &'a Setup, side: Side) -> Self {
         let epoll = epoll::create(epoll::CreateFlags::empty()).unwrap();
-        let mut end = Self { site, side, socket: None, listener: None, epoll, seen: (PollFlags::empty(), 0) };
-        if site.kind.socket_type() == SocketType::DGRAM {
-            end.adopt(site.open_bound(side));
+        let mut end =
+            Self { setup, side, socket: None, listener: None, epoll, seen: (PollFlags::empty(), 0) };
+        if setup.kind.socket_type() == SocketType::DGRAM {
+            end.adopt(setup.open_bound(side));
         } else if side == Side::Server {
-            net::listen(end.listener.insert(site.open_bound(side)), 64).unwrap();
+            net::listen(end.listener.insert(setup.open_bound(side)), 64).unwrap();
         }
         end
     }
@@ -341,12 +343,12 @@ impl<'a> End<'a> {
     }
 
     fn call(&mut self, call: Call, number: usize) -> String {
-        let (site, other) = (self.site, &self.site.addresses[1 - self.side as usize]);
-        let is_stream = site.kind.socket_type() != SocketType::DGRAM;
+        let (setup, other) = (self.setup, &self.setup.addresses[1 - self.side as usize]);
+        let is_stream = setup.kind.socket_type() != SocketType::DGRAM;
         match call {
             Call::Connect { .. } if is_stream && self.side == Side::Server => return self.accept(),
             Call::Connect { .. } if is_stream && self.socket.is_none() => {
-                self.adopt(site.open(other.address_family()))
+                self.adopt(setup.open(other.address_family()));
             }
             Call::CloseListener => self.listener = None,
             Call::Close => self.socket = None,
@@ -381,7 +383,7 @@ impl<'a> End<'a> {
                 let flags = if peeks { RecvFlags::PEEK } else { RecvFlags::empty() };
                 let result = net::recvfrom(socket, &mut buffer[..bytes], flags);
                 show(result.map(|(count, _, source)| {
-                    (text(&buffer[..count]), (!is_stream).then(|| site.name(source)))
+                    (text(&buffer[..count]), (!is_stream).then(|| setup.name(source)))
                 }))
             }
             Call::Read(bytes) => {
@@ -394,7 +396,7 @@ impl<'a> End<'a> {
             Call::TakeError => show(sockopt::socket_error(socket).unwrap()),
             Call::Addresses => show(
                 net::getpeername(socket)
-                    .map(|peer| [net::getsockname(socket).ok(), peer].map(|it| site.name(it))),
+                    .map(|peer| [net::getsockname(socket).ok(), peer].map(|it| setup.name(it))),
             ),
             Call::Close | Call::WriteAndClose { .. } | Call::CloseListener => "done".to_owned(),
         }
@@ -404,7 +406,7 @@ impl<'a> End<'a> {
         let Some(listener) = &self.listener else { return "closed".to_owned() };
         show(net::acceptfrom_with(listener, SocketFlags::NONBLOCK).map(|(socket, peer)| {
             self.adopt(socket);
-            self.site.name(peer)
+            self.setup.name(peer)
         }))
     }
 
@@ -415,7 +417,7 @@ impl<'a> End<'a> {
             text += " can accept";
         }
         let Some(socket) = &self.socket else { return text };
-        if self.site.kind.is_tcp() {
+        if self.setup.kind.is_tcp() {
             // A delayed acknowledgement would arrive at a time of its own.
             sockopt::set_tcp_quickack(socket, true).unwrap();
         }
@@ -427,7 +429,7 @@ impl<'a> End<'a> {
         let names: Vec<_> = now.0.iter_names().map(|(name, _)| name).collect();
         write!(text, " {} with {}", names.join("|"), now.1).unwrap();
         let has_news = !before.0.contains(now.0)
-            || (now.1 > before.1 && self.site.kind.socket_type() != SocketType::DGRAM);
+            || (now.1 > before.1 && self.setup.kind.socket_type() != SocketType::DGRAM);
         if has_news && reported != Some(now.0.bits().into()) {
             write!(text, ", but epoll has {reported:?}").unwrap();
         }
