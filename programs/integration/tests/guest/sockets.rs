@@ -2,7 +2,6 @@
 
 #[path = "../../../../crates/guest/tests/it/conformance/generated/sockets/script.rs"]
 #[expect(dead_code, reason = "only TCP has a connection between nodes")]
-#[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "the program is an ordinary one")]
 mod script;
 
 use std::cell::RefCell;
@@ -55,7 +54,6 @@ fn simulate(first_seed: &str) -> Vec<String> {
     sides.into_iter().flat_map(finish).collect()
 }
 
-#[expect(clippy::disallowed_methods, reason = "the program is an ordinary one")]
 fn perform(place: Place) {
     let first: usize = std::env::var(FIRST_SEED).unwrap().parse().unwrap();
     for index in 0..BATCH {
