@@ -86,6 +86,7 @@ pub(crate) enum NetDue {
 }
 
 /// The network of a world. Each part keeps its own state; the methods here are the steps that span several parts.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Network {
     settings: Settings,
     interfaces: Interfaces,

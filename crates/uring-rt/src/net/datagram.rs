@@ -144,6 +144,7 @@ impl Datagrams {
 
 impl State {
     /// Sends by a direct call. Returns the submission if the send buffer is full.
+    #[expect(clippy::result_large_err, reason = "a box would cost an allocation for each call that waits")]
     fn send_now<B: IoBuf>(&self, prepared: Submission) -> Result<BufResult<usize, B>, Submission> {
         let (count, (buf, _)) = prepared.try_now()?.take::<(B, Box<Message>)>();
         self.core.count_direct_call(buf.bytes_init());

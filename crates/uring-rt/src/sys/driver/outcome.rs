@@ -62,6 +62,7 @@ impl Owned {
 
 impl Submission {
     /// Sends or receives a datagram by a non-blocking system call. Returns the submission if it has to wait.
+    #[expect(clippy::result_large_err, reason = "a box would cost an allocation for each call that waits")]
     pub(crate) fn try_now(self) -> Result<Outcome, Self> {
         assert!(matches!(self.op, Opcode::SendMsg { .. } | Opcode::RecvMsg { .. }), "other calls may block");
         // SAFETY: the submission owns the memory of its operation.

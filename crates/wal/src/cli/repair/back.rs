@@ -78,8 +78,9 @@ impl LastSegment {
             SegmentHeader { first_index, live_first, head_end: old.head_end.min(end), ..old.clone() };
         let mut last = Self { header, bytes, chain };
         if is_emptied {
-            let mark = ends.mark_before(offset).filter(|mark| mark.index < next);
-            mark.into_iter().for_each(|mark| last.push(Kind::Snapshot, FLAG_CARRIED, 0, mark));
+            if let Some(mark) = ends.mark_before(offset).filter(|mark| mark.index < next) {
+                last.push(Kind::Snapshot, FLAG_CARRIED, 0, mark);
+            }
         } else if next < kept_next {
             last.push(Kind::Truncate, 0, 0, &StateRecord { index: next, aux: 0, payload: Vec::new() });
         }
