@@ -143,7 +143,7 @@ fn the_last_number_is_the_largest_integer() {
 fn a_key_can_get_a_long_and_then_a_shorter_value_in_one_call() {
     with_guard(|dir, guard| {
         let mut writer = EpochWriter::create(dir, 0, Layout::default(), OPTIONS, guard).unwrap();
-        writer.put_pairs("pairs", &[("key", &[1; 70_000]), ("key", b"short")]).unwrap();
+        writer.put_pairs("pairs", &[("key", &vec![1; 70_000]), ("key", b"short")]).unwrap();
         let file = sound_file(dir);
         let pairs = file.pairs(file.table(b"pairs").unwrap().unwrap()).unwrap();
         assert_eq!(pairs, [(b"key".to_vec(), b"short".to_vec())]);

@@ -109,7 +109,9 @@ where
     F: Future<Output = Result<(), Box<dyn Error>>> + 'static,
 {
     let report = report(|test| {
-        chaos_secs.into_iter().for_each(|secs| test.chaos(Chaos::none().for_secs(secs)));
+        if let Some(secs) = chaos_secs {
+            test.chaos(Chaos::none().for_secs(secs));
+        }
         test.inject("plan", plan);
         test.client("late", |context| async move {
             context.sleep(100 * SECOND).await;

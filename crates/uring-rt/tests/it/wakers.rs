@@ -24,9 +24,10 @@ thread_local! {
 
 struct Owner;
 
-#[expect(clippy::manual_noop_waker, reason = "the waker has a destructor")]
 impl Wake for Owner {
-    fn wake(self: Arc<Self>) {}
+    fn wake(self: Arc<Self>) {
+        drop(self);
+    }
 }
 
 impl Drop for Owner {

@@ -21,7 +21,7 @@ fn the_check_accepts_each_file_that_lmdb_writes() {
         let env = open(dir.path(), flags).unwrap();
         let data = dir.path().join("data.mdb");
         write_history(&env, seed, 12, 300, |transaction| {
-            compare(&env, &data, &format!("{seed}/{transaction}"))
+            compare(&env, &data, &format!("{seed}/{transaction}"));
         });
         // LMDB refuses to compact a file with leaked pages.
         let copy = dir.path().join("copy");
@@ -112,11 +112,10 @@ impl History {
                 let range = (Bound::Included(&key[..]), Bound::Unbounded);
                 table.delete_range(transaction, &range).map(drop)
             }
-            4..20 => table.delete(transaction, &key).map(drop),
             20..80 if flags & DUPLICATES != 0 => {
                 table.delete_one_duplicate(transaction, &key, &value).map(drop)
             }
-            20..80 => table.delete(transaction, &key).map(drop),
+            4..80 => table.delete(transaction, &key).map(drop),
             80..200 if flags & DUPLICATES == 0 => {
                 self.last += 1;
                 let key = self::key(self.keys + self.last, flags);

@@ -59,8 +59,8 @@ async fn run(shard: Shard, Program { target, group_calls_max, steps }: Program) 
     // This group stays full until the end, and has a call that waits.
     let (full, (release, mut released)) = (caller.service_group("full", 1), shard_channel::<()>(1));
     let mut blocker = caller.submit_in(&full, target, move || async move { _ = released.recv().await });
-    let mut blocked = caller.submit_in(&full, target, || async {});
-    assert!(poll_once(&mut blocker).await.is_pending() && poll_once(&mut blocked).await.is_pending());
+    let mut waiting = caller.submit_in(&full, target, || async {});
+    assert!(poll_once(&mut blocker).await.is_pending() && poll_once(&mut waiting).await.is_pending());
 
     let started = Arc::new(Mutex::new(BTreeMap::<Option<usize>, Vec<usize>>::new()));
     let (mut numbers, mut kept) = (0_usize.., Vec::new());
@@ -97,7 +97,7 @@ async fn run(shard: Shard, Program { target, group_calls_max, steps }: Program) 
         assert_eq!(pair, None, "two calls of the group {group:?} started in this order");
     }
     drop(release);
-    assert_eq!((blocked.await, blocker.await), (Ok(()), Ok(())));
+    assert_eq!((waiting.await, blocker.await), (Ok(()), Ok(())));
     let are_free = || groups.iter().chain([&full]).all(|group| group.calls(target) == (0, 0));
     until(&world, "the groups have all their permits again", are_free).await;
 }

@@ -29,9 +29,11 @@ pub(super) struct TestedFile {
 struct History {
     clock: Cell<u64>,
     changes: RefCell<Vec<Change>>,
-    /// The block, the interval of the read, and the bytes.
-    reads: RefCell<Vec<(usize, Range<u64>, Vec<u8>)>>,
+    reads: RefCell<Vec<Reading>>,
 }
+
+/// The block, the interval of the read, and the bytes.
+type Reading = (usize, Range<u64>, Vec<u8>);
 
 #[derive(Debug)]
 struct Change {
@@ -95,7 +97,7 @@ impl TestedFile {
                     history.change(open, block..block + 1, byte, write).await;
                 }
                 Operation::SetLen(block) => {
-                    history.change(open, block..BLOCKS, 0, file.set_len(offset(block))).await
+                    history.change(open, block..BLOCKS, 0, file.set_len(offset(block))).await;
                 }
                 Operation::Deallocate(block) => {
                     let hole = file.deallocate(offset(block)..offset(block + 1));

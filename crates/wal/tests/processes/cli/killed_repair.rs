@@ -140,7 +140,7 @@ fn write_log(dir: &Path, calls: &[Call]) -> Contents {
                     .unwrap();
             }
             Call::Truncate(count) => {
-                wal.truncate_suffix(Index::new(next.saturating_sub(count).max(first))).unwrap()
+                wal.truncate_suffix(Index::new(next.saturating_sub(count).max(first))).unwrap();
             }
             Call::Prune(_) | Call::Mark if first == next => {}
             Call::Prune(count) => wal.prune_through(Index::new((first + count).min(next - 1))).unwrap(),
