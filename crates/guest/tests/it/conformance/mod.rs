@@ -6,6 +6,7 @@ mod attributes;
 mod children;
 mod entries;
 mod files;
+mod generated;
 mod io;
 mod machine;
 mod mappings;
