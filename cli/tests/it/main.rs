@@ -15,6 +15,7 @@ mod disks;
 mod exits;
 mod export;
 mod failures;
+mod file_status;
 mod fixes;
 mod flaky;
 mod golden;

@@ -74,7 +74,7 @@ pub enum Bind {
     System(PathBuf),
     /// Files of a checkout. They belong to the node's user, and have a constant time.
     Project(PathBuf),
-    /// Files that belong to the node's user, and keep their times.
+    /// Files that belong to the node's user, and keep their exact modification, change and birth times.
     Own(PathBuf),
     /// An empty directory of the node's user, with this mode.
     Empty(u32),

@@ -51,6 +51,7 @@ pub enum DiskRequest {
         path: Vec<u8>,
         attributes: Attributes,
     },
+    /// The reply is [`DiskReply::Unchanged`] if both paths are links of one file. So it is for an exchange.
     Rename {
         from: Vec<u8>,
         to: Vec<u8>,
@@ -125,6 +126,11 @@ pub enum FileRequest {
     Allocate {
         length: u64,
     },
+    /// Count the pages of zeros in this range as holes.
+    NoteHole {
+        start: u64,
+        end: u64,
+    },
     /// The reply is [`DiskReply::Stat`].
     Stat,
     SetAttributes(Attributes),
@@ -183,11 +189,16 @@ pub enum SeekFrom {
     Start,
     Position,
     End,
+    /// `SEEK_DATA`.
+    Data,
+    /// `SEEK_HOLE`.
+    Hole,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub enum DiskReply {
     Done,
+    Unchanged,
     Stat(Stat),
     Entries(Vec<DirectoryEntry>),
     Bytes(ByteBuf),
@@ -204,6 +215,10 @@ pub struct Stat {
     pub file_type: FileType,
     pub inode: u64,
     pub length: u64,
+    /// The number of bytes that are not in holes. `None` is the length.
+    pub allocated: Option<u64>,
+    /// The number of a device.
+    pub device: u64,
     pub mode: u32,
     pub links: u64,
     pub accessed: Duration,
@@ -249,6 +264,7 @@ pub enum Bind {
     System(Vec<u8>),
     /// A path of the machine. Its entries belong to the node's user, and have a constant time.
     Project(Vec<u8>),
+    /// A path of the machine. Its entries belong to the node's user, and have their exact times.
     Own(Vec<u8>),
     /// An empty directory of the node's user, with this mode.
     Empty(u32),

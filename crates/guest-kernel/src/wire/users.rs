@@ -21,10 +21,13 @@ pub struct User {
     pub groups: Vec<u32>,
     /// Whether the permissions of files do not apply.
     pub is_privileged: bool,
+    /// Whether the disk lets the user search each directory, because the kernel has checked that.
+    pub may_search: bool,
 }
 
 impl User {
-    pub const ROOT: Self = Self { ids: Owner::ROOT, groups: Vec::new(), is_privileged: true };
+    pub const ROOT: Self =
+        Self { ids: Owner::ROOT, groups: Vec::new(), is_privileged: true, may_search: false };
 
     pub fn is_in_group(&self, group: u32) -> bool {
         self.ids.group == group || self.groups.contains(&group)

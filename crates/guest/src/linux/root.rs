@@ -8,7 +8,7 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
 use crate::linux::kernel::image::{MOUNTS, NETWORK_FILES};
@@ -96,7 +96,7 @@ pub(crate) fn look_up(root: &RootDirectory, path: &[u8]) -> io::Result<Option<St
     let stat = Stat { length, modified, ..own(file_type, found.mode() & 0o7777) };
     Ok(Some(match (bind, root.permissions.get(path)) {
         (Some((Bind::Project(_), _)), _) => Stat { owner: None, modified: PROJECT_TIME, ..stat },
-        (Some((Bind::Own(_), _)), _) => Stat { owner: None, ..stat },
+        (Some((Bind::Own(_), _)), _) => with_exact_times(Stat { owner: None, ..stat }, &found),
         (Some(_), _) => stat,
         (None, Some(&(owner, mode))) => Stat { owner: Some(owner), mode, ..stat },
         (None, None) => {
@@ -109,6 +109,18 @@ pub(crate) fn look_up(root: &RootDirectory, path: &[u8]) -> io::Result<Option<St
             Stat { owner: Some(owner), ..stat }
         }
     }))
+}
+
+/// Build tools compare the times of the user's own files with those that they have saved on the machine.
+pub(crate) fn with_exact_times(stat: Stat, found: &fs::Metadata) -> Stat {
+    let since_1970 = |time: io::Result<SystemTime>| time.ok()?.duration_since(SystemTime::UNIX_EPOCH).ok();
+    let changed = u64::try_from(found.ctime()).ok().zip(u32::try_from(found.ctime_nsec()).ok());
+    Stat {
+        modified: since_1970(found.modified()).unwrap_or_default(),
+        changed: changed.map(|(seconds, nanos)| Duration::new(seconds, nanos)).unwrap_or_default(),
+        created: since_1970(found.created()).unwrap_or_default(),
+        ..stat
+    }
 }
 
 /// The names in a directory, unsorted. Some may be absent for [`look_up`], or repeated.

@@ -1,10 +1,12 @@
 //! Files of the standard library, on the node's disk.
 
+use std::fmt::Write as _;
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufRead, BufReader, ErrorKind, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::{env, io, thread};
 
+use rustix::fs::{FallocateFlags, fallocate};
 use samestep_test_support::require;
 
 use crate::node::{lines, support};
@@ -104,4 +106,42 @@ fn lines_that_are_appended_stay_whole() {
         let log = lines(seed, write_from_many_threads);
         assert_eq!(lines(seed, write_from_many_threads), log, "seed {seed}");
     }
+}
+
+/// The ranges of data in a file, and the number of its blocks of 512 bytes.
+fn extents(file: &File) -> String {
+    let (mut text, mut offset) = (String::new(), 0);
+    while let Ok(start) = rustix::fs::seek(file, rustix::fs::SeekFrom::Data(offset)) {
+        offset = rustix::fs::seek(file, rustix::fs::SeekFrom::Hole(start)).unwrap();
+        write!(text, "{start}..{offset} ").unwrap();
+    }
+    format!("{text}in {}", file.metadata().unwrap().blocks())
+}
+
+/// Hosts differ in their holes, so these results are those of ext4.
+#[test]
+fn a_hole_takes_no_blocks() {
+    require!(support());
+    let main: fn() -> io::Result<()> = || {
+        let file = File::create_new("sparse")?;
+        let punch = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        let steps: [&dyn Fn() -> io::Result<()>; 6] = [
+            &|| file.set_len(1 << 20),
+            &|| file.write_all_at(&[1; 3 * 4096], 8191),
+            &|| Ok(fallocate(&file, punch, 8000, 9000)?),
+            &|| file.write_all_at(&[0], 12_288),
+            &|| file.set_len(12_288).and_then(|()| file.set_len(1 << 20)),
+            &|| Ok(fallocate(&file, FallocateFlags::empty(), 0, 1 << 20)?),
+        ];
+        steps.iter().try_for_each(|step| step().map(|()| println!("{}", extents(&file))))
+    };
+    let expected = [
+        "in 0",
+        "4096..20480 in 32",
+        "4096..8192 16384..20480 in 16",
+        "4096..8192 12288..20480 in 24",
+        "4096..8192 in 8",
+        "0..1048576 in 2048",
+    ];
+    assert_eq!(lines(1, main), expected);
 }

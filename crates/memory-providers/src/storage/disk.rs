@@ -139,6 +139,10 @@ impl MemoryDisk {
         self.inspect(operate)
     }
 
+    pub(super) fn with_tree<T>(&self, operate: impl FnOnce(&mut Tree) -> T) -> T {
+        operate(&mut self.state.borrow_mut().tree)
+    }
+
     pub(super) fn unlock(&self, node: NodeId) {
         self.state.borrow_mut().tree.unlock(node);
     }

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::fmt;
 use std::future::Future;
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
 use std::task::{Context, Poll};
@@ -181,7 +182,13 @@ impl File for MemoryFile {
     }
 
     fn allocate(&self, length: u64) -> impl Future<Output = io::Result<()>> + use<> {
-        self.operate(move |open| if open.metadata()?.len < length { open.set_len(length) } else { Ok(()) })
+        self.operate(move |open| {
+            if open.metadata()?.len < length {
+                open.set_len(length)?;
+            }
+            open.disk.with_tree(|tree| tree.fill_holes(open.node, length));
+            Ok(())
+        })
     }
 
     fn set_len(&self, length: u64) -> impl Future<Output = io::Result<()>> + use<> {
@@ -217,6 +224,14 @@ impl File for MemoryFile {
 
     fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.open.disk.poll_budget(cx)
+    }
+
+    fn simulated_extent(&self, offset: u64) -> Option<Range<u64>> {
+        Some(self.open.disk.with_tree(|tree| tree.extent(self.open.node, offset)))
+    }
+
+    fn note_hole(&self, range: Range<u64>) {
+        self.open.disk.with_tree(|tree| tree.punch(self.open.node, &range));
     }
 
     fn link_count(&self) -> Option<u64> {

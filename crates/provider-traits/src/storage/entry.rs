@@ -66,6 +66,9 @@ pub struct Metadata {
     /// Only for samestep-guest: when the bytes or the metadata were last changed, as in `st_ctime`.
     #[doc(hidden)]
     pub changed: Option<SystemTime>,
+    /// Only for samestep-guest: the number of bytes that are not in holes.
+    #[doc(hidden)]
+    pub allocated: Option<u64>,
 }
 
 impl Metadata {
@@ -82,6 +85,7 @@ impl Metadata {
             links: None,
             owner: None,
             changed: None,
+            allocated: None,
         }
     }
 }
@@ -113,6 +117,12 @@ pub struct Attributes {
     /// Only for samestep-guest.
     #[doc(hidden)]
     pub owner: Option<Owner>,
+    /// Only for samestep-guest: the change time of a preloaded entry.
+    #[doc(hidden)]
+    pub changed: Option<SystemTime>,
+    /// Only for samestep-guest: the birth time of a preloaded entry.
+    #[doc(hidden)]
+    pub created: Option<SystemTime>,
 }
 
 /// An entry for [`create_entry`](super::StorageProvider::create_entry).

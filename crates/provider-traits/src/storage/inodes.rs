@@ -60,6 +60,8 @@ pub struct User {
     pub groups: Vec<u32>,
     /// Whether permissions do not apply to the user.
     pub is_privileged: bool,
+    /// Whether the user may search each directory, because the caller has checked that itself.
+    pub may_search: bool,
     /// The owner of the entries that were created without a user.
     pub default_owner: Owner,
 }
@@ -73,7 +75,7 @@ impl User {
     /// The permissions of a file that apply to this user, at the position of the owner's bits.
     pub fn permissions(&self, mode: u32, owner: Option<Owner>) -> u32 {
         let Owner { user, group } = owner.unwrap_or(self.default_owner);
-        if self.is_privileged {
+        let granted = if self.is_privileged {
             0o700
         } else if user == self.ids.user {
             mode & 0o700
@@ -81,7 +83,8 @@ impl User {
             (mode & 0o070) << 3
         } else {
             (mode & 0o007) << 6
-        }
+        };
+        granted | if self.may_search { 0o100 } else { 0 }
     }
 
     /// The mode and the owner of a new entry. A parent with the set-group-ID bit passes on its group, and to a

@@ -322,6 +322,16 @@ pub trait File: Clone + 'static {
         None
     }
 
+    /// The first bytes from `offset` on that are not in a hole, for samestep-guest. They may exceed the file.
+    #[doc(hidden)]
+    fn simulated_extent(&self, offset: u64) -> Option<std::ops::Range<u64>> {
+        Some(offset..u64::MAX)
+    }
+
+    /// Turns the pages of a simulated file in this range into holes, if they have only zeros. For samestep-guest.
+    #[doc(hidden)]
+    fn note_hole(&self, _range: std::ops::Range<u64>) {}
+
     /// Notes that samestep-guest begins or ends the writes with the changed pages of mappings. No kill comes between them.
     #[doc(hidden)]
     fn note_mapped_writes(&self, _are_in_flight: bool) {}

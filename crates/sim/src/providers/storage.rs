@@ -361,6 +361,14 @@ impl File for SimFile {
         });
     }
 
+    fn simulated_extent(&self, offset: u64) -> Option<Range<u64>> {
+        enter(self.open.boot_id.world, |core| core.disks.extent(self.open.file, offset))
+    }
+
+    fn note_hole(&self, range: Range<u64>) {
+        enter(self.open.boot_id.world, |core| core.disks.punch(self.open.file, &range));
+    }
+
     fn simulated_layout(&self, window_bytes: u64) -> Option<Layout> {
         // The replay lines of earlier versions count a read for each window.
         enter(self.open.boot_id.world, |core| {

@@ -103,7 +103,7 @@ fn a_saved_line_names_the_files_that_have_changed() {
     assert!(changed.is_ok() && changed.text().contains("libssl.so.3 has changed"), "{}", changed.text());
     assert_eq!(changed.text().matches("has changed").count(), 1);
     assert!(!same.text().contains("correction") && !same.text().contains("another path"), "{}", same.text());
-    std::fs::write(&path, line.replace("cpu_v4", "").replace('~', "node.7.0=1~")).unwrap();
+    std::fs::write(&path, line.replace("cpu_v5", "").replace('~', "node.7.0=1~")).unwrap();
     let old = report(0, &[("shop", 1)], true);
     assert!(
         old.text().contains("correction of the simulated CPU") && old.text().contains("another path"),

@@ -80,9 +80,19 @@ impl Files {
         self.wake_sleepers();
     }
 
+    /// The same for a file that seldom has a lock, such as a pipe or a device.
+    pub(super) fn release_rare_locks(&mut self, id: FileId) {
+        let inode = self.stat(id).inode;
+        if self.whole_locks.files.contains_key(&inode) || self.range_locks.files.contains_key(&inode) {
+            self.release_locks_of(inode, id);
+        }
+    }
+
     /// Releases a process's locks on a file. Linux does so when the process closes any of its descriptors.
     pub fn release_locks_of_process(&mut self, id: FileId, process: u32) {
-        self.release_range(id, LockOwner::Process(process), &ALL_BYTES);
+        if !self.is_path_only(id) {
+            self.release_range(id, LockOwner::Process(process), &ALL_BYTES);
+        }
     }
 
     /// All locks of this kernel on files that others can open, if they may have changed since the last call.
@@ -142,12 +152,22 @@ impl LockTable {
         self.files.get(&file)?.iter().find(|held| held.forbids(lock))
     }
 
-    fn take(&mut self, file: u64, lock: Lock) -> Result<(), Errno> {
+    fn take(&mut self, file: u64, mut lock: Lock) -> Result<(), Errno> {
         if self.conflict(file, &lock).is_some() {
             return Err(libc::EAGAIN);
         }
         self.release(file, lock.owner, &lock.range);
-        self.files.entry(file).or_default().push(lock);
+        let held = self.files.entry(file).or_default();
+        // Adjacent locks of one owner and one kind are one lock.
+        held.retain(|other| {
+            let is_joined = (other.owner, other.is_exclusive) == (lock.owner, lock.is_exclusive)
+                && (other.range.end == lock.range.start || other.range.start == lock.range.end);
+            if is_joined {
+                lock.range = lock.range.start.min(other.range.start)..lock.range.end.max(other.range.end);
+            }
+            !is_joined
+        });
+        held.push(lock);
         self.has_changed = true;
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::sync::Arc;
 
-use super::{FileId, Files, Kind};
+use super::{FileId, Files, Kind, OpenFile};
 use crate::kernel::MemoryFile;
 use crate::wire::{DirectoryEntry, Errno, FileType, Handle, Stat};
 
@@ -36,6 +36,16 @@ pub enum Contents {
     None,
 }
 
+/// The directory entry by which a file of any kind was opened.
+#[derive(Clone, Debug)]
+pub struct Name {
+    pub path: Vec<u8>,
+    /// The status when the file was opened, with the changes that the kernel has seen since.
+    pub stat: Stat,
+    /// Whether the entry was removed. The path may lead to another file.
+    pub is_removed: bool,
+}
+
 pub type Entries = Arc<[DirectoryEntry]>;
 
 impl NamedFile {
@@ -45,17 +55,46 @@ impl NamedFile {
     }
 
     pub fn can_read(&self) -> bool {
-        self.flags & libc::O_ACCMODE != libc::O_WRONLY && self.flags & libc::O_PATH == 0
+        matches!(self.flags & (libc::O_ACCMODE | libc::O_PATH), libc::O_RDONLY | libc::O_RDWR)
     }
 
     pub fn can_write(&self) -> bool {
-        self.flags & libc::O_ACCMODE != libc::O_RDONLY && self.flags & libc::O_PATH == 0
+        matches!(self.flags & (libc::O_ACCMODE | libc::O_PATH), libc::O_WRONLY | libc::O_RDWR)
     }
 }
 
 impl Files {
     pub fn open_named(&mut self, file: NamedFile) -> FileId {
-        self.add(Kind::Named(file))
+        let is_removed = file.stat.links == 0;
+        let id = self.add(Kind::Named(file));
+        self.file(id).is_removed = is_removed;
+        id
+    }
+
+    /// Records the entry by which a FIFO or a device was opened.
+    pub fn set_name(&mut self, id: FileId, path: Vec<u8>, stat: Stat) {
+        self.file(id).entry = Some(Box::new((path, stat)));
+    }
+
+    /// `None` if the file was not opened by a path.
+    pub fn name(&self, id: FileId) -> Option<Name> {
+        let file = &self.open[&id];
+        file.entry().map(|(path, stat)| Name { path: path.clone(), stat: *stat, is_removed: file.is_removed })
+    }
+
+    /// Whether the file was opened with `O_PATH`.
+    pub fn is_path_only(&self, id: FileId) -> bool {
+        matches!(&self.open[&id].kind, Kind::Named(file) if file.flags & libc::O_PATH != 0)
+    }
+
+    /// Notes that a directory of the disk may have changed.
+    pub fn note_directory_change(&mut self) {
+        self.opened_before_change = self.opened;
+    }
+
+    /// Whether this kernel may have changed an open directory since it was opened.
+    pub fn may_have_changed(&self, id: FileId) -> bool {
+        id.0 < self.opened_before_change
     }
 
     /// The file, if it was opened by a path and is neither a device nor a FIFO. Otherwise `EINVAL`.
@@ -84,27 +123,43 @@ impl Files {
         }
     }
 
-    pub(in crate::kernel) fn directories_at(&self, path: &[u8]) -> Vec<FileId> {
-        let is_it = |file: &NamedFile| file.stat.file_type == FileType::Directory && file.path == path;
-        let found =
-            self.open.iter().filter(|(_, file)| matches!(&file.kind, Kind::Named(file) if is_it(file)));
-        found.map(|(id, _)| *id).collect()
+    pub(in crate::kernel) fn opened_at(&self, path: &[u8]) -> Vec<FileId> {
+        let is_it = |file: &OpenFile| file.entry().is_some_and(|(own, _)| own == path);
+        self.open.iter().filter(|(_, file)| is_it(file)).map(|(id, _)| *id).collect()
     }
 
-    /// Does nothing if the directory is closed.
-    pub(in crate::kernel) fn remove_directory(&mut self, id: FileId) {
-        if let Some(Kind::Named(directory)) = self.open.get_mut(&id).map(|file| &mut file.kind) {
-            directory.stat.links = 0;
+    /// Whether a FIFO is open, or a file with `O_PATH` that is no directory. The disk cannot give their status without
+    /// their paths.
+    pub(in crate::kernel) fn has_file_without_contents(&self) -> bool {
+        self.open.values().any(|file| match &file.kind {
+            Kind::Named(file) => {
+                matches!(file.contents, Contents::None) && file.stat.file_type != FileType::Directory
+            }
+            kind => matches!(kind, Kind::Pipe(_)) && file.entry.is_some(),
+        })
+    }
+
+    /// Records that the entry of a file is removed. Does nothing if the file is closed.
+    pub fn note_removal(&mut self, id: FileId) {
+        let Some(file) = self.open.get_mut(&id) else { return };
+        file.is_removed = true;
+        if let Some((_, stat)) = file.entry_mut().filter(|(_, stat)| stat.file_type == FileType::Directory) {
+            stat.links = 0;
         }
     }
 
-    /// Calls `change` with the path of each open file and each watch.
-    pub(in crate::kernel) fn change_paths(&mut self, change: impl Fn(&mut Vec<u8>)) {
+    pub(in crate::kernel) fn saved_statuses(&mut self) -> impl Iterator<Item = &mut Stat> {
+        self.open.values_mut().filter_map(|file| Some(file.entry_mut()?.1))
+    }
+
+    /// Calls `change` with the path of each open file and each watch, and with whether that entry is removed.
+    pub(in crate::kernel) fn change_paths(&mut self, change: impl Fn(&mut Vec<u8>, bool)) {
         for file in self.open.values_mut() {
-            match &mut file.kind {
-                Kind::Named(file) => change(&mut file.path),
-                Kind::Inotify(inotify) => inotify.paths().for_each(&change),
-                _ => {}
+            let is_removed = file.is_removed;
+            if let Kind::Inotify(inotify) = &mut file.kind {
+                inotify.paths().for_each(|path| change(path, false));
+            } else if let Some((path, _)) = file.entry_mut() {
+                change(path, is_removed);
             }
         }
     }
@@ -116,5 +171,21 @@ impl Files {
         self.release_locks_of(file.stat.inode, id);
         let event = if file.can_write() { libc::IN_CLOSE_WRITE } else { libc::IN_CLOSE_NOWRITE };
         self.notify(&file.path, file.stat, event, 0);
+    }
+}
+
+impl OpenFile {
+    pub(super) fn entry(&self) -> Option<(&Vec<u8>, &Stat)> {
+        match &self.kind {
+            Kind::Named(file) => Some((&file.path, &file.stat)),
+            _ => self.entry.as_deref().map(|(path, stat)| (path, stat)),
+        }
+    }
+
+    fn entry_mut(&mut self) -> Option<(&mut Vec<u8>, &mut Stat)> {
+        match &mut self.kind {
+            Kind::Named(file) => Some((&mut file.path, &mut file.stat)),
+            _ => self.entry.as_deref_mut().map(|(path, stat)| (path, stat)),
+        }
     }
 }

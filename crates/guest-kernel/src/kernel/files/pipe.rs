@@ -112,7 +112,7 @@ impl Files {
         if !pipe.writers.contains(&id) {
             return Err(libc::EBADF);
         }
-        if pipe.readers.is_empty() {
+        if pipe.readers.is_empty() && !bytes.is_empty() {
             return Err(libc::EPIPE);
         }
         let free_space = pipe.free_space();

@@ -92,13 +92,18 @@ impl Credentials {
     /// The user for access to files.
     pub fn for_files(&self) -> User {
         let ids = Owner { user: self.user.file_system, group: self.group.file_system };
-        User { ids, groups: self.groups.clone(), is_privileged: self.has(Capability::DacOverride) }
+        User {
+            ids,
+            groups: self.groups.clone(),
+            is_privileged: self.has(Capability::DacOverride),
+            may_search: false,
+        }
     }
 
     /// The user that access(2) checks.
     pub fn real(&self) -> User {
         let ids = Owner { user: self.user.real, group: self.group.real };
-        User { ids, groups: self.groups.clone(), is_privileged: ids.user == 0 }
+        User { ids, groups: self.groups.clone(), is_privileged: ids.user == 0, may_search: false }
     }
 
     pub fn effective(&self) -> Owner {

@@ -137,6 +137,7 @@ impl Kernel {
             arguments: parent.arguments.clone(),
             environment: parent.environment.clone(),
             directory: parent.directory.clone(),
+            removed_directory: parent.removed_directory,
             root: parent.root.clone(),
             descriptors: parent.descriptors.clone(),
             limits: parent.limits.clone(),

@@ -51,6 +51,8 @@ pub(crate) trait File {
     fn metadata(&self) -> BoxFuture<io::Result<Metadata>>;
     fn set_attributes(&self, attributes: Attributes) -> BoxFuture<io::Result<()>>;
     fn simulated_layout(&self, window_bytes: u64) -> Option<Layout>;
+    fn simulated_extent(&self, offset: u64) -> Option<Range<u64>>;
+    fn note_hole(&self, range: Range<u64>);
     fn note_mapped_writes(&self, are_in_flight: bool);
 }
 
@@ -183,6 +185,14 @@ impl<T: traits::File> File for T {
 
     fn simulated_layout(&self, window_bytes: u64) -> Option<Layout> {
         self.simulated_layout(window_bytes)
+    }
+
+    fn simulated_extent(&self, offset: u64) -> Option<Range<u64>> {
+        self.simulated_extent(offset)
+    }
+
+    fn note_hole(&self, range: Range<u64>) {
+        self.note_hole(range);
     }
 
     fn note_mapped_writes(&self, are_in_flight: bool) {

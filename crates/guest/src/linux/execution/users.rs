@@ -30,7 +30,7 @@ impl Account {
         let default = Identity::default();
         let (name, id) = wanted.cloned().unwrap_or((default.user_name, default.owner.user));
         check(&name, id)?;
-        let user = User { ids: Owner { user: id, group: id }, groups: Vec::new(), is_privileged: id == 0 };
+        let user = User { ids: Owner { user: id, group: id }, is_privileged: id == 0, ..User::default() };
         let mut account = Self { name, user, home: "/".to_owned() };
         let read = |path: &str| {
             let path = root::on_machine(&layer?.root, &layer?.find_file(path.as_ref())?);

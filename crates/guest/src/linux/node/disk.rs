@@ -155,12 +155,14 @@ impl World {
                     check_absent(storage, as_path(&to)).await?;
                 }
                 storage.rename(as_path(&from), as_path(&to)).await?;
+                return Ok(outcome_of_rename(storage, &from, &to));
             }
             DiskRequest::Exchange { one, other } => {
                 storage
                     .exchange(as_path(&one), as_path(&other))
                     .await
                     .map_err(unsupported_as(libc::EINVAL))?;
+                return Ok(outcome_of_rename(storage, &one, &other));
             }
             DiskRequest::Unlink { path } => storage.remove(as_path(&path)).await?,
             DiskRequest::RemoveDirectory { path } => storage.remove_dir(as_path(&path)).await?,
@@ -227,6 +229,8 @@ impl World {
             file_type: file_type(metadata.kind),
             inode: metadata.id.map_or(inode, |id| route.inode(id)),
             length: if is_directory { 0 } else { metadata.len },
+            allocated: metadata.allocated,
+            device: 0,
             mode: metadata.mode.unwrap_or(if is_directory { 0o755 } else { 0o644 }),
             links: metadata.links.unwrap_or(1),
             accessed: time(metadata.accessed),
@@ -245,10 +249,21 @@ impl World {
         let storage = route
             .remote
             .map_or(self.providers.storage(), |disk| &*self.mounts.remote_disks[usize::from(disk)]);
-        let Some(User { ids, groups, is_privileged }) = user else { return storage.clone_box() };
-        let user =
-            simulator::User { ids: owner(ids), groups, is_privileged, default_owner: owner(self.owner) };
+        let Some(User { ids, groups, is_privileged, may_search }) = user else { return storage.clone_box() };
+        let default_owner = owner(self.owner);
+        let user = simulator::User { ids: owner(ids), groups, is_privileged, may_search, default_owner };
         storage.as_user(&user)
+    }
+}
+
+/// A rename between two links of one file does nothing.
+fn outcome_of_rename(storage: &dyn Storage, from: &[u8], to: &[u8]) -> DiskReply {
+    let disk = storage.inodes();
+    let id = |path| disk.as_ref()?.metadata(as_path(path))?.id;
+    if from == to || id(from).is_some_and(|from| id(to) == Some(from)) {
+        DiskReply::Unchanged
+    } else {
+        DiskReply::Done
     }
 }
 
@@ -305,10 +320,11 @@ async fn create(
         NewEntry::Directory { mode } => {
             // Some providers would accept a directory that exists, and create the missing ones above.
             check_absent(storage, path).await?;
-            if storage.metadata(path.parent().unwrap_or(path)).await?.kind != FileKind::Directory {
+            let parent = storage.metadata(path.parent().unwrap_or(path)).await?;
+            if parent.kind != FileKind::Directory {
                 return Err(ErrorKind::NotADirectory.into());
             }
-            traits::NewEntry::Directory { mode }
+            traits::NewEntry::Directory { mode: mode | parent.mode.unwrap_or(0) & libc::S_ISGID }
         }
         NewEntry::HardLink { original } => traits::NewEntry::HardLink { original: as_path(&original).into() },
         NewEntry::OpenFile { file } => traits::NewEntry::OpenFile { id: files.id_on(file, route).await? },

@@ -263,7 +263,11 @@ impl Layer {
             accessed: None,
             modified: Some(stat.modified),
         };
-        let put = |contents: Contents<'_>| disk.preload(to, contents, attributes(new, self.date));
+        let mut new = attributes(new, self.date);
+        // Only the user's own files have these times.
+        [new.changed, new.created] =
+            [stat.changed, stat.created].map(|time| self.date.to_node(time).filter(|_| !time.is_zero()));
+        let put = |contents: Contents<'_>| disk.preload(to, contents, new);
         let source = root::on_machine(&self.root, path);
         match stat.file_type {
             FileType::Directory => put(Contents::Directory),

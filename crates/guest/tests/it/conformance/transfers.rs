@@ -10,7 +10,7 @@ use super::sockets::connection;
 use super::{Report, conformance};
 use crate::raw::{call, fd, file_with};
 
-conformance!(splices, blocked_splice, copies, holes);
+conformance!(splices, blocked_splice, duplicated_pipes, copies, holes);
 
 fn text(path: &str) -> io::Result<String> {
     fs::read_to_string(path)
@@ -84,6 +84,28 @@ fn blocked_splice(report: &mut Report, _: &Path) {
     output.read_exact(&mut filler).unwrap();
     report.add("spliced", splice.join().unwrap());
     report.add("its bytes", io::read_to_string(output));
+}
+
+fn duplicated_pipes(report: &mut Report, _: &Path) {
+    let ((source, input), (mut output, mut target)) = (io::pipe().unwrap(), io::pipe().unwrap());
+    let capacity = call!(SYS_fcntl, fd(&target), libc::F_GETPIPE_SZ).unwrap();
+    let mut filler = vec![0; capacity.try_into().unwrap()];
+    target.write_all(&filler).unwrap();
+    let (copy, full) = (source.try_clone().unwrap(), target.try_clone().unwrap());
+    // The call waits for bytes, and then for space.
+    let tee = std::thread::spawn(move || call!(SYS_tee, fd(&copy), fd(&target), 99, 0));
+    super::settle();
+    report.add("from memory", call!(SYS_vmsplice, fd(&input), &crate::raw::input(b"abcdef"), 1));
+    super::settle();
+    report.add("a full pipe", call!(SYS_tee, fd(&source), fd(&full), 1, SPLICE_F_NONBLOCK));
+    output.read_exact(&mut filler).unwrap();
+    report.add("duplicated", tee.join().unwrap());
+    drop(input);
+    let mut kept = [0; 8];
+    report.add("to memory", call!(SYS_vmsplice, fd(&source), &crate::raw::output(&mut kept), 1));
+    report.add("at the end", call!(SYS_tee, fd(&source), fd(&full), 1));
+    drop(full);
+    report.fact("its bytes", (kept, io::read_to_string(output).unwrap()));
 }
 
 fn holes(report: &mut Report, _: &Path) {

@@ -2,6 +2,7 @@
 
 mod durability;
 mod entries;
+mod holes;
 mod node;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,7 +93,7 @@ impl Tree {
 
     pub(super) fn set_attributes(&mut self, node: NodeId, attributes: Attributes) {
         self.stat_mut(node).set(attributes);
-        self.stat_mut(node).changed = self.now;
+        self.stat_mut(node).changed = attributes.changed.unwrap_or(self.now);
     }
 
     pub(super) fn write(&mut self, node: NodeId, bytes: &[u8], offset: u64) -> io::Result<usize> {
@@ -110,6 +111,7 @@ impl Tree {
             file.grow(end)?;
         }
         file.bytes[offset..end].copy_from_slice(&bytes[..fits]);
+        file.holes.fill(offset as u64..end as u64);
         self.touch(node);
         Ok(fits)
     }
@@ -124,6 +126,7 @@ impl Tree {
             file.grow(len)?;
         }
         file.bytes.truncate(len);
+        file.holes.truncate(len as u64);
         self.touch(node);
         Ok(())
     }

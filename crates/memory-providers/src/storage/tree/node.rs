@@ -10,6 +10,7 @@ use samestep_provider_traits::simulator::{Owner, User};
 use samestep_provider_traits::{Attributes, FileKind, Metadata};
 
 use super::NodeId;
+use super::holes::Holes;
 
 pub(super) type Entries = BTreeMap<OsString, NodeId>;
 
@@ -22,6 +23,7 @@ pub(super) enum Node {
 pub(super) struct FileNode {
     pub(super) bytes: Vec<u8>,
     pub(super) durable: Vec<u8>,
+    pub(super) holes: Holes,
     pub(super) open_count: usize,
     pub(super) is_locked: bool,
     pub(super) kind: Kind,
@@ -61,7 +63,15 @@ impl Node {
     /// A file whose `bytes` are durable.
     pub(super) fn file(kind: Kind, bytes: Vec<u8>, mode: u32, now: SystemTime) -> Self {
         let (durable, stat) = (bytes.clone(), Stat::new(mode, now));
-        Self::File(FileNode { bytes, durable, open_count: 0, is_locked: false, kind, stat })
+        Self::File(FileNode {
+            bytes,
+            durable,
+            holes: Holes::default(),
+            open_count: 0,
+            is_locked: false,
+            kind,
+            stat,
+        })
     }
 
     /// The node as a power cut would leave it, before the entries that name it are counted.
@@ -75,6 +85,7 @@ impl Node {
             Self::File(file) => Self::File(FileNode {
                 bytes: file.durable.clone(),
                 durable: file.durable.clone(),
+                holes: Holes::default(),
                 open_count: 0,
                 is_locked: false,
                 kind: file.kind.clone(),
@@ -126,6 +137,9 @@ impl Node {
         metadata.changed = Some(changed);
         metadata.accessed = Some(accessed);
         metadata.owner = owner;
+        if let Self::File(file) = self {
+            metadata.allocated = Some(file.holes.allocated(self.stored_bytes()));
+        }
         metadata
     }
 }
@@ -134,6 +148,7 @@ impl FileNode {
     /// Appends zeros up to `len`. Fails if there is not enough memory.
     pub(super) fn grow(&mut self, len: usize) -> io::Result<()> {
         self.bytes.try_reserve(len - self.bytes.len()).map_err(|_| ErrorKind::StorageFull)?;
+        self.holes.extend(self.bytes.len() as u64..len as u64);
         self.bytes.resize(len, 0);
         Ok(())
     }
@@ -157,6 +172,7 @@ impl Stat {
         self.owner = attributes.owner.or(self.owner);
         self.modified = attributes.modified.unwrap_or(self.modified);
         self.accessed = attributes.accessed.unwrap_or(self.accessed);
+        self.created = attributes.created.unwrap_or(self.created);
     }
 
     /// Fails unless `user`, or without one the owner, has all of `permissions`.

@@ -65,12 +65,12 @@ fn hash(bytes: &[u8]) -> Hash {
 
 /// The entry for the simulated machine of executables. A correction that can change their runs must change it, unless each run
 /// that it changes has [`Diagnostics::has_correction`].
-const MACHINE: [Hash; 2] = [*b"cpu", *b"_v4"];
+const MACHINE: [Hash; 2] = [*b"cpu", *b"_v5"];
 const OLDER_MACHINE: &str =
     "this line was saved before a correction of the simulated CPU and Linux, so the run may differ";
 /// The entry of a run that has met such a correction.
 const CORRECTION: [Hash; 2] = [*b"fix", *b"_v1"];
 const NEW_BEHAVIOUR: &str = "this run meets a correction of the simulated Linux that the saved run has not met, so it may differ: \
-                             a ring of io_uring releases its files late, direct I/O begins at an unaligned position, timer_create succeeds, or a thread that spins wakes earlier";
+                             a ring of io_uring releases its files late, direct I/O begins at an unaligned position, timer_create succeeds, a thread that spins wakes earlier, or a call on a file has another result";
 pub(crate) const SEPARATOR: char = '~';
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";

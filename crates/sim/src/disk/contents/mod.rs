@@ -48,6 +48,8 @@ pub(super) struct Contents {
     preallocated: u64,
     /// The pages that were written. The others are holes, or preallocated.
     data_pages: RangeSet,
+    /// The pages of zeros that count as holes, although they keep their space. A power cut forgets them.
+    punched: RangeSet,
     pages: Box<DirtyPages>,
 }
 
@@ -133,6 +135,7 @@ impl Contents {
             allocated_before_cut: 0,
             preallocated: 0,
             data_pages: RangeSet::default(),
+            punched: RangeSet::default(),
             pages: Box::default(),
         }
     }
@@ -204,7 +207,9 @@ impl Contents {
         // The file may be longer, with a hole at its end that takes no space.
         self.allocated = self.allocated.max(end);
         let page_bytes = self.page_bytes();
-        self.data_pages.insert(offset - offset % page_bytes..end.next_multiple_of(page_bytes));
+        let pages = offset - offset % page_bytes..end.next_multiple_of(page_bytes);
+        self.punched.remove(&pages);
+        self.data_pages.insert(pages);
     }
 
     /// Truncates the file, or extends it with zeros. Moves the buffers of truncated sectors to `pool`.
@@ -246,6 +251,34 @@ impl Contents {
     pub(super) fn reserve(&mut self, len: u64) {
         self.allocated = self.allocated.max(len);
         self.preallocated = self.preallocated.max(len);
+        self.punched.remove(&(0..len.next_multiple_of(self.page_bytes())));
+    }
+
+    /// The bytes that are not in holes.
+    pub(super) fn extents(&self) -> RangeSet {
+        let mut extents = self.data_pages.clone();
+        extents.remove(&(self.len..u64::MAX));
+        extents.insert(0..self.preallocated);
+        self.punched.iter().for_each(|hole| extents.remove(&hole));
+        extents
+    }
+
+    /// Turns the whole pages of zeros in a range into holes. The caller has written zeros over its data.
+    pub(super) fn punch(&mut self, range: &Range<u64>) {
+        let size = self.page_bytes();
+        let pages = range.start.next_multiple_of(size)..range.end / size * size;
+        self.punched.insert(pages.clone());
+        // Another thread may have written since.
+        let mut bytes = vec![0; to_index(size)];
+        for data in self.data_pages.iter() {
+            for page in (data.start.max(pages.start)..data.end.min(pages.end)).step_by(bytes.len()) {
+                let bytes = &mut bytes[..to_index(size.min(self.len.saturating_sub(page)))];
+                self.read(page, bytes);
+                if bytes.iter().any(|byte| *byte != 0) {
+                    self.punched.remove(&(page..page + size));
+                }
+            }
+        }
     }
 
     /// The whole pages that overlap `range` and have no block: holes, and pages beyond the end.
@@ -472,6 +505,7 @@ impl Contents {
         }
         self.allocated_before_cut = 0;
         self.cut_from = u64::MAX;
+        self.punched = RangeSet::default();
         self.cached.clear();
         self.jumps.clear();
         for (sector, bytes) in sectors {

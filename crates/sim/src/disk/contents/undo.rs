@@ -83,6 +83,7 @@ impl Contents {
         changed: &mut RangeSet,
         stays_zeroed: impl FnOnce() -> bool,
     ) {
+        self.punched = RangeSet::default();
         match record {
             Undo::Write { size, pages } => {
                 for page in pages {

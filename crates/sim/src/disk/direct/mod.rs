@@ -3,6 +3,7 @@
 pub(super) mod image;
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -55,6 +56,21 @@ impl Disks {
         let inode = disk.handle_mut(file)?.inode;
         let contents = &disk.tree.file(inode).contents;
         Some(Layout { length: contents.len(), windows: contents.used_windows(window_bytes) })
+    }
+
+    /// The first bytes from `offset` on that are not in a hole.
+    pub(crate) fn extent(&mut self, file: FileId, offset: u64) -> Option<Range<u64>> {
+        let disk = &mut self.nodes[file.node.0 as usize];
+        let inode = disk.handle_mut(file)?.inode;
+        let extent = disk.tree.file(inode).contents.extents().iter().find(|it| it.end > offset)?;
+        Some(extent.start.max(offset)..extent.end)
+    }
+
+    pub(crate) fn punch(&mut self, file: FileId, range: &Range<u64>) {
+        let disk = &mut self.nodes[file.node.0 as usize];
+        if let Some(inode) = disk.handle_mut(file).map(|handle| handle.inode) {
+            disk.tree.file_mut(inode).contents.punch(range);
+        }
     }
 
     pub(crate) fn link_count(&mut self, file: FileId) -> Option<u64> {

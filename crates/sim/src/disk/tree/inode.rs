@@ -131,6 +131,9 @@ impl Inode {
         metadata.changed = Some(changed);
         metadata.accessed = Some(accessed);
         metadata.owner = owner;
+        if let Self::File(file) = self {
+            metadata.allocated = Some(file.contents.extents().iter().map(|it| it.end - it.start).sum());
+        }
         metadata
     }
 }
@@ -162,6 +165,7 @@ impl Stat {
         self.modified = attributes.modified.unwrap_or(self.modified);
         self.is_time_set |= attributes.modified.is_some();
         self.accessed = attributes.accessed.unwrap_or(self.accessed);
+        self.created = attributes.created.unwrap_or(self.created);
     }
 
     /// Fails unless `user`, or without one the owner, has all of `permissions`.

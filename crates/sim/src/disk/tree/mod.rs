@@ -103,7 +103,7 @@ impl Tree {
 
     pub(super) fn set_attributes(&mut self, inode: InodeId, attributes: Attributes) {
         self.stat_mut(inode).set(attributes);
-        self.stat_mut(inode).changed = self.now;
+        self.stat_mut(inode).changed = attributes.changed.unwrap_or(self.now);
     }
 
     pub(super) fn permissions(&self, inode: InodeId) -> Permissions {

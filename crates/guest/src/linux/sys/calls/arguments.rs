@@ -54,6 +54,13 @@ impl Fd {
         process::with_kernel(|kernel| self.file_in(kernel))
     }
 
+    /// For the calls that a descriptor of `O_PATH` does not allow.
+    pub(crate) fn file_for_io(self) -> Result<FileId, Errno> {
+        process::with_kernel(|kernel| {
+            self.file_in(kernel).ok().filter(|file| !kernel.node.files.is_path_only(*file)).ok_or(libc::EBADF)
+        })
+    }
+
     pub(crate) fn file_in(self, kernel: &Kernel) -> Result<FileId, Errno> {
         match self {
             Self::Number(number) => kernel.file(number),

@@ -65,7 +65,11 @@ pub(super) fn dup3(fd: Fd, target: Fd, flags: Flags) -> Result<i32, Errno> {
 
 pub(super) fn fcntl(fd: Fd, command: i32, argument: Ptr<libc::flock>) -> Result<i32, Errno> {
     // Most commands take a number in place of the pointer.
-    let (file, number) = (fd.file()?, argument.address() as i32);
+    let number = argument.address() as i32;
+    let file = match command {
+        libc::F_GETFD | libc::F_SETFD | libc::F_GETFL | libc::F_DUPFD | libc::F_DUPFD_CLOEXEC => fd.file(),
+        _ => fd.file_for_io(),
+    }?;
     match command {
         libc::F_GETFD => {
             with_kernel(|kernel| Ok(kernel.process.descriptors.get(fd.number()?)?.closes_on_exec.into()))
@@ -99,7 +103,7 @@ pub(super) fn fcntl(fd: Fd, command: i32, argument: Ptr<libc::flock>) -> Result<
 }
 
 pub(super) fn ioctl(fd: Fd, request: Flags, value: Ptr<i32>) -> Result<(), Errno> {
-    let file = fd.file()?;
+    let file = fd.file_for_io()?;
     match request.0.cast_unsigned().into() {
         libc::FIONBIO => {
             value.read().map(|value| with_files(|files| files.set_nonblocking(file, value != 0)))
@@ -109,7 +113,8 @@ pub(super) fn ioctl(fd: Fd, request: Flags, value: Ptr<i32>) -> Result<(), Errno
         }
         libc::FIONREAD if with_files(|files| files.named(file).is_ok()) => {
             let position = contents::seek(file, 0, libc::SEEK_CUR)?;
-            value.write(int(contents::stat(file)?.length.saturating_sub(position) as usize))
+            // The result is negative beyond the end of the file.
+            value.write(contents::stat(file)?.length.wrapping_sub(position) as i32)
         }
         libc::FIONREAD => value.write(int(with_files(|files| files.available(file))?)),
         request @ (libc::FIOCLEX | libc::FIONCLEX) => with_kernel(|kernel| {
@@ -156,6 +161,7 @@ fn set_status_flags(file: FileId, flags: Flags) -> i32 {
     let stops_appending = with_files(|files| {
         files.set_nonblocking(file, flags.has(libc::O_NONBLOCK));
         files.notification(file).is_on = flags.has(libc::O_ASYNC);
+        files.show_append(file, flags.has(libc::O_APPEND));
         files.named(file).is_ok_and(|file| {
             let before = file.flags;
             file.flags = before & !OF_FILES | flags.0 & OF_FILES;

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use samestep_provider_traits::{FileKind, Metadata, TimeProvider as _};
 
@@ -43,7 +43,11 @@ impl Inodes {
         let time = Some(if real.is_dir() && !is_writable { SystemTime::UNIX_EPOCH } else { modified });
         metadata.modified = time;
         metadata.accessed = time;
-        metadata.created = time;
+        // The run has made its writable files itself, so their real change and birth times differ from run to run.
+        let exact =
+            |real: Option<SystemTime>| real.filter(|real| !is_writable && self.is_old(*real)).or(time);
+        metadata.created = exact(real.created().ok());
+        metadata.changed = exact(change_time(real).filter(|_| !real.is_dir()));
         metadata.mode = Some(real.mode() & 0o7777);
         metadata.id = Some(number);
         metadata.links = Some(if real.is_dir() { 1 } else { real.nlink() });
@@ -65,14 +69,22 @@ impl Inodes {
     fn inode(&self, real: &fs::Metadata) -> Inode {
         *self.known.borrow_mut().entry(key(real)).or_insert_with(|| {
             let index = self.count.replace(self.count.get() + 1);
-            // `make` warns about files from the future.
-            let is_old = |time: &SystemTime| *time < self.run_created.min(self.clock.start);
             Inode {
                 number: (index ^ u64::from(self.mask)) + 1,
-                modified: real.modified().ok().filter(is_old).unwrap_or(self.clock.start),
+                modified: real.modified().ok().filter(|time| self.is_old(*time)).unwrap_or(self.clock.start),
             }
         })
     }
+
+    /// Whether the node may see a real time. `make` warns about files from the future.
+    fn is_old(&self, time: SystemTime) -> bool {
+        time < self.run_created.min(self.clock.start)
+    }
+}
+
+fn change_time(real: &fs::Metadata) -> Option<SystemTime> {
+    let since_1970 = Duration::new(real.ctime().try_into().ok()?, real.ctime_nsec().try_into().ok()?);
+    SystemTime::UNIX_EPOCH.checked_add(since_1970)
 }
 
 pub(super) fn kind(real: fs::FileType) -> FileKind {

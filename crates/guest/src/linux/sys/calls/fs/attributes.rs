@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::contents::{self, SECTOR_BYTES};
 use super::path::{Follow, Path, Resolved};
-use super::users::{check_access, has_users, without_set_id_bits};
-use super::{ask, ask_file, tmpfs};
+use super::users::{as_opened, check_access, has_users, without_set_id_bits};
+use super::{ask, ask_file, note_correction, tmpfs};
 use crate::linux::kernel::{Capability, Contents, FileId, Ids};
 use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Plain, Ptr, Text};
@@ -41,6 +41,7 @@ pub(crate) fn newfstatat(
         (stat.file_type as u32 | stat.mode, owner(stat).user, owner(stat).group);
     (fields.st_size, fields.st_blocks) = (stat.length.cast_signed(), sectors(stat).cast_signed());
     fields.st_blksize = BLOCK_BYTES.into();
+    fields.st_rdev = stat.device;
     (fields.st_atime, fields.st_atime_nsec) = time(stat.accessed);
     (fields.st_mtime, fields.st_mtime_nsec) = time(stat.modified);
     (fields.st_ctime, fields.st_ctime_nsec) = time(change_time(stat));
@@ -58,6 +59,8 @@ pub(crate) fn statx(
     let mut fields = libc::statx::zeroed();
     fields.stx_mask = libc::STATX_BASIC_STATS | libc::STATX_BTIME | libc::STATX_DIOALIGN;
     (fields.stx_dev_major, fields.stx_dev_minor) = (libc::major(device(stat)), libc::minor(device(stat)));
+    fields.stx_rdev_major = libc::major(stat.device);
+    fields.stx_rdev_minor = libc::minor(stat.device);
     (fields.stx_ino, fields.stx_nlink) = (stat.inode, stat.links as u32);
     (fields.stx_mode, fields.stx_uid, fields.stx_gid) =
         ((stat.file_type as u32 | stat.mode) as u16, owner(stat).user, owner(stat).group);
@@ -118,7 +121,7 @@ pub(crate) fn chmod(path: Text<'_>, mode: Mode) -> Result<(), Errno> {
 }
 
 pub(crate) fn fchmod(fd: Fd, mode: Mode) -> Result<(), Errno> {
-    Subject::Open(fd.file()?).change_mode(mode)
+    Subject::Open(fd.file_for_io()?).change_mode(mode)
 }
 
 pub(crate) fn fchmodat(directory: Fd, path: Text<'_>, mode: Mode) -> Result<(), Errno> {
@@ -156,6 +159,7 @@ pub(crate) fn lchown(path: Text<'_>, user: u32, group: u32) -> Result<(), Errno>
 }
 
 pub(crate) fn fchown(fd: Fd, user: u32, group: u32) -> Result<(), Errno> {
+    fd.file_for_io()?;
     fchownat(fd, Text::Program(Ptr::NULL), user, group, Flags(libc::AT_EMPTY_PATH))
 }
 
@@ -180,10 +184,10 @@ pub(crate) fn fchownat(
         return Err(libc::EPERM);
     }
     let mode = without_set_id_bits(stat);
-    if !has_users() || (new == old && mode.is_none()) {
+    if new == old && mode.is_none() {
         return Ok(());
     }
-    subject.change(Attributes { mode, owner: Some(new), ..Attributes::default() })
+    subject.change(Attributes { mode, owner: has_users().then_some(new), ..Attributes::default() })
 }
 
 /// `times` leads to the time of the last access, and then to that of the last change.
@@ -198,9 +202,16 @@ pub(crate) fn utimensat(
         None | Some(libc::UTIME_NOW) => Ok(Some(with_kernel(|kernel| kernel.clocks()).wall)),
         Some(_) => time.duration().map(Some),
     };
-    let attributes =
-        Attributes { accessed: time(times)?, modified: time(times.at(1))?, ..Attributes::default() };
-    change_times(directory, path, flags, attributes)
+    // Linux looks for the file before it checks the times, but not at all if both stay.
+    match [time(times), time(times.at(1))] {
+        [Ok(None), Ok(None)] => Ok(()),
+        [Ok(accessed), Ok(modified)] => {
+            change_times(directory, path, flags, Attributes { accessed, modified, ..Attributes::default() })
+        }
+        [Err(errno), _] | [_, Err(errno)] => {
+            Subject::of_times(directory, path, flags)?.stat().and(Err(errno))
+        }
+    }
 }
 
 pub(crate) fn utime(path: Text<'_>, seconds: Ptr<[u64; 2]>) -> Result<(), Errno> {
@@ -223,15 +234,12 @@ fn times_or_now(times: Option<[Duration; 2]>) -> Attributes {
     Attributes { accessed: Some(accessed), modified: Some(modified), ..Attributes::default() }
 }
 
-/// Without a path, `directory` is the file itself.
 fn change_times(directory: Fd, path: Text<'_>, flags: Flags, attributes: Attributes) -> Result<(), Errno> {
-    let subject =
-        if path.is_null() { Subject::Open(directory.file()?) } else { Subject::new(directory, path, flags)? };
+    let subject = Subject::of_times(directory, path, flags)?;
     let now = Some(with_kernel(|kernel| kernel.clocks()).wall);
     if let Some(stat) = subject.foreign_stat()? {
         // Each writer may set both times to the present.
         match [attributes.accessed, attributes.modified] {
-            [None, None] => return Ok(()),
             times if times == [now; 2] => check_access(stat, libc::W_OK)?,
             _ => return Err(libc::EPERM),
         }
@@ -244,6 +252,7 @@ pub(crate) fn umask(mask: Mode) -> Result<u32, Errno> {
 }
 
 /// The file that a call names by a directory, a path and the `AT_` flags.
+#[expect(clippy::large_enum_variant, reason = "a subject lives on the stack for one call")]
 enum Subject {
     Open(FileId),
     Path(Path, Follow),
@@ -261,18 +270,18 @@ impl Subject {
         }
     }
 
+    /// Without a path, `directory` is the file itself.
+    fn of_times(directory: Fd, path: Text<'_>, flags: Flags) -> Result<Self, Errno> {
+        if path.is_null() {
+            Ok(Self::Open(directory.file_for_io()?))
+        } else {
+            Self::new(directory, path, flags)
+        }
+    }
+
     fn stat(&self) -> Result<Stat, Errno> {
         match self {
-            Self::Open(file) => match contents::snapshot(*file) {
-                // Another user may have changed the owner since the directory was opened.
-                Ok(named)
-                    if named.stat.file_type == FileType::Directory && named.stat.links > 0 && has_users() =>
-                {
-                    let found = Resolved::of_open_file(named.path).lstat().ok().map(|(stat, _)| stat);
-                    Ok(found.filter(|stat| stat.inode == named.stat.inode).unwrap_or(named.stat))
-                }
-                _ => contents::stat(*file),
-            },
+            Self::Open(file) => contents::stat(*file),
             Self::Path(path, follow) => Ok(path.stat(*follow)?.0),
         }
     }
@@ -297,38 +306,46 @@ impl Subject {
         let by_path = |path: &Resolved| match tmpfs::find(&path.path) {
             Ok(memory) => {
                 apply(attributes, now, &mut memory.status());
-                Ok(DiskReply::Done)
+                Ok(())
             }
-            Err(_) => ask(DiskRequest::SetAttributes { path: path.on_disk()?, attributes }),
+            Err(_) => {
+                as_opened(|| ask(DiskRequest::SetAttributes { path: path.on_disk()?, attributes })).map(drop)
+            }
         };
         let (stat, path) = match self {
             Self::Path(path, follow) => {
                 let (stat, path) = path.stat(*follow)?;
                 if let Some(file) = path.descriptor() {
-                    return Self::Open(file).change(attributes);
+                    // The attributes of the link in `/proc` itself concern no one.
+                    return if *follow == Follow::Yes { Self::Open(file).change(attributes) } else { Ok(()) };
                 }
-                by_path(&path)?;
+                if path.removed.is_none() {
+                    by_path(&path)?;
+                }
                 (stat, path.path)
             }
             &Self::Open(file) => {
-                // The attributes of a socket or a pipe concern no one.
-                let Ok(named) = contents::snapshot(file) else { return Ok(()) };
-                holding(file, || {
-                    match named.contents {
-                        Contents::Disk(handle) => ask_file(handle, FileRequest::SetAttributes(attributes))?,
-                        Contents::Memory(ref memory) => {
-                            apply(attributes, now, &mut memory.status());
-                            DiskReply::Done
-                        }
-                        _ if named.is_removed_directory() => DiskReply::Done,
-                        _ => by_path(&Resolved::of_open_file(named.path.clone()))?,
-                    };
-                    with_files(|files| files.named(file).map(|file| apply(attributes, now, &mut file.stat)))
+                // The attributes of a socket, a pipe or a device concern no one.
+                let name = with_files(|files| files.name(file).filter(|_| files.device(file).is_none()));
+                let Some(name) = name else { return Ok(()) };
+                holding(file, || match contents::snapshot(file).map(|named| named.contents) {
+                    Ok(Contents::Disk(handle)) => {
+                        ask_file(handle, FileRequest::SetAttributes(attributes)).map(drop)
+                    }
+                    Ok(Contents::Memory(memory)) => {
+                        apply(attributes, now, &mut memory.status());
+                        Ok(())
+                    }
+                    _ if name.is_removed => Ok(()),
+                    _ => by_path(&Resolved::of_open_file(name.path.clone())),
                 })?;
-                (named.stat, named.path)
+                (name.stat, name.path)
             }
         };
-        with_files(|files| files.notify(&path, stat, libc::IN_ATTRIB, 0));
+        with_kernel(|kernel| {
+            kernel.update_status(stat, |saved| apply(attributes, now, saved));
+            kernel.node.files.notify(&path, stat, libc::IN_ATTRIB, 0);
+        });
         Ok(())
     }
 }
@@ -377,7 +394,14 @@ fn device(stat: Stat) -> libc::dev_t {
 }
 
 fn sectors(stat: Stat) -> u64 {
-    if stat.file_type == FileType::Regular { stat.length.div_ceil(SECTOR_BYTES) } else { 0 }
+    let allocated = stat.allocated.unwrap_or(stat.length);
+    if stat.file_type != FileType::Regular {
+        return 0;
+    }
+    if allocated != stat.length {
+        note_correction();
+    }
+    allocated.div_ceil(SECTOR_BYTES)
 }
 
 const BLOCK_BYTES: u32 = 4096;

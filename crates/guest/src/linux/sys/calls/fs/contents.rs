@@ -3,15 +3,15 @@
 use std::os::unix::fs::FileExt;
 
 use super::path::Resolved;
-use super::{ask, ask_file, into_stat, shared, users};
+use super::{ask, ask_file, into_stat, note_correction, shared, users};
 use crate::linux::kernel::image::Entry;
 use crate::linux::kernel::{Contents, FileId, MemoryFile, NamedFile};
-use crate::linux::process::{self, PageCache, with_files, with_page_caches};
+use crate::linux::process::{self, PageCache, with_files, with_kernel, with_page_caches};
 use crate::linux::sys::calls::arguments::{Buffers, Data, IoVec};
 use crate::linux::sys::calls::errno;
 use crate::linux::sys::calls::waiting::holding;
 use crate::linux::wire::{
-    Attributes, DiskReply, DiskRequest, Errno, FileRequest, Handle, Report, SeekFrom, Stat,
+    Attributes, DiskReply, DiskRequest, Errno, FileRequest, FileType, Handle, Report, SeekFrom, Stat,
 };
 
 pub(crate) fn read(file: FileId, buffers: &[IoVec], offset: Option<u64>) -> Result<usize, Errno> {
@@ -75,9 +75,16 @@ pub(crate) fn read_at(file: FileId, offset: u64, length: usize) -> Result<Vec<u8
 pub(crate) fn write(file: FileId, data: Data<'_>, offset: Option<u64>, status: i32) -> Result<usize, Errno> {
     let named = snapshot(file)?;
     if let Some(memory) = writable_memory(&named) {
+        if data.length() == 0 {
+            return Ok(0);
+        }
         shared::note_change(memory);
         let end = || shared::stat(memory).map(|stat| stat.length);
-        let start = if named.flags & libc::O_APPEND == 0 { offset.unwrap_or(named.position) } else { end()? };
+        let start = if (named.flags | status) & libc::O_APPEND == 0 {
+            offset.unwrap_or(named.position)
+        } else {
+            end()?
+        };
         let count = data.gather()?.with(0, |bytes| memory.file.write_at(bytes, start).map_err(errno))?;
         return set_position(file, offset.map_or(start + count as u64, |_| named.position)).map(|()| count);
     }
@@ -89,10 +96,8 @@ pub(crate) fn write(file: FileId, data: Data<'_>, offset: Option<u64>, status: i
     if bytes.length() == 0 {
         return Ok(0);
     }
-    if let Some(mode) = users::mode_after_change(named.stat) {
-        return holding(file, || {
-            set_mode(file, handle, mode).and_then(|()| write(file, data, offset, status))
-        });
+    if users::mode_after_change(named.stat).is_some() {
+        return holding(file, || clear_set_id_bits(file).and_then(|()| write(file, data, offset, status)));
     }
     let version = with_cache(&named, |cache| Ok(cache.version()))?.flatten();
     let request = FileRequest::Write { offset, appends, syncs, alignment, bytes: bytes.copy()?.into() };
@@ -106,45 +111,65 @@ pub(crate) fn write(file: FileId, data: Data<'_>, offset: Option<u64>, status: i
 
 pub(crate) fn seek(file: FileId, distance: i64, whence: i32) -> Result<u64, Errno> {
     let named = snapshot(file)?;
-    let (from, distance) = match whence {
-        libc::SEEK_SET => (SeekFrom::Start, distance),
-        libc::SEEK_CUR => (SeekFrom::Position, distance),
-        libc::SEEK_END => (SeekFrom::End, distance),
-        // Files have no hole but their end.
-        libc::SEEK_DATA | libc::SEEK_HOLE => {
-            return holding(file, || match stat(file)?.length.cast_signed() {
-                length if !(0..length).contains(&distance) => Err(libc::ENXIO),
-                length => {
-                    seek(file, if whence == libc::SEEK_HOLE { length } else { distance }, libc::SEEK_SET)
-                }
-            });
-        }
+    let from = match whence {
+        libc::SEEK_SET => SeekFrom::Start,
+        libc::SEEK_CUR => SeekFrom::Position,
+        libc::SEEK_END => SeekFrom::End,
+        libc::SEEK_DATA => SeekFrom::Data,
+        libc::SEEK_HOLE => SeekFrom::Hole,
         _ => return Err(libc::EINVAL),
     };
-    let start = match (&named.contents, from) {
+    if matches!(from, SeekFrom::Data | SeekFrom::Hole) {
+        note_correction();
+    }
+    let after = |start: u64| start.checked_add_signed(distance).ok_or(libc::EINVAL);
+    let position = match (&named.contents, from) {
         (Contents::Disk(handle), _) => {
             let reply = ask_file(*handle, FileRequest::Seek { from, distance })?;
             return if let DiskReply::Position(position) = reply { Ok(position) } else { Err(libc::EIO) };
         }
         (Contents::None, _) => return Err(libc::EBADF),
-        (_, SeekFrom::Start) => 0,
-        (_, SeekFrom::Position) => named.position,
-        (_, SeekFrom::End) => stat(file)?.length,
+        (_, SeekFrom::Position) => after(named.position)?,
+        (_, SeekFrom::Start) | (Contents::Directory(_), _) => after(0)?,
+        (_, SeekFrom::End) => after(stat(file)?.length)?,
+        // The holes of the machine's files and of its memory differ between machines, so they stay hidden.
+        (_, SeekFrom::Data | SeekFrom::Hole) => {
+            let length = stat(file)?.length;
+            let offset = u64::try_from(distance).ok().filter(|offset| *offset < length).ok_or(libc::ENXIO)?;
+            if from == SeekFrom::Hole { length } else { offset }
+        }
     };
-    let position = start.checked_add_signed(distance).ok_or(libc::EINVAL)?;
     if position == 0 && matches!(named.contents, Contents::Directory(_)) {
         with_files(|files| files.named(file).map(|file| file.contents = Contents::Directory(None)))?;
     }
     set_position(file, position).map(|()| position)
 }
 
-/// The present status of any open file. That of a directory is from the time when it was opened.
+/// The present status of any open file.
 pub(crate) fn stat(file: FileId) -> Result<Stat, Errno> {
-    match snapshot(file).map(|named| named.contents) {
-        Ok(Contents::Disk(handle)) => ask_file(handle, FileRequest::Stat).and_then(into_stat),
-        Ok(Contents::Memory(memory)) => shared::stat(&memory),
-        _ => Ok(with_files(|files| files.stat(file))),
+    let contents = snapshot(file).map(|named| named.contents);
+    let (saved, name) = match contents {
+        Ok(Contents::Disk(handle)) => return ask_file(handle, FileRequest::Stat).and_then(into_stat),
+        Ok(Contents::Memory(memory)) => return shared::stat(&memory),
+        Ok(Contents::Machine(_) | Contents::Synthetic(_)) => return Ok(with_files(|files| files.stat(file))),
+        _ => with_files(|files| (files.stat(file), files.name(file))),
+    };
+    let Some(path) = name.filter(|it| !it.is_removed).map(|it| Resolved::of_open_file(it.path)) else {
+        return Ok(saved);
+    };
+    // Another user may have changed the owner of a directory since it was opened.
+    let is_current = saved.file_type == FileType::Directory
+        && !users::has_users()
+        && !path.is_in_image()
+        && !with_files(|files| files.may_have_changed(file));
+    if is_current || saved.file_type == FileType::Device {
+        return Ok(saved);
     }
+    if !path.is_in_image() {
+        note_correction();
+    }
+    let found = users::as_opened(|| path.lstat()).ok().map(|(stat, _)| stat);
+    Ok(found.filter(|stat| stat.inode == saved.inode).unwrap_or(saved))
 }
 
 pub(crate) fn sync(file: FileId, is_data_only: bool) -> Result<(), Errno> {
@@ -152,7 +177,7 @@ pub(crate) fn sync(file: FileId, is_data_only: bool) -> Result<(), Errno> {
     match named.contents {
         Contents::Disk(handle) => ask_file(handle, FileRequest::Sync { is_data_only }).map(drop),
         Contents::Directory(_) if !named.path.starts_with(b"/") && !named.is_removed_directory() => {
-            match ask(DiskRequest::SyncDirectory { path: named.path }) {
+            match users::as_opened(|| ask(DiskRequest::SyncDirectory { path: named.path.clone() })) {
                 // Another program of the node has removed the directory.
                 Ok(_) | Err(libc::ENOENT) => Ok(()),
                 Err(errno) => Err(errno),
@@ -180,8 +205,8 @@ pub(super) fn truncate(file: FileId, length: u64) -> Result<(), Errno> {
         return memory.file.set_len(length).map_err(errno);
     }
     let handle = writable(&named)?;
-    if let Some(mode) = users::mode_after_change(named.stat) {
-        return holding(file, || set_mode(file, handle, mode).and_then(|()| truncate(file, length)));
+    if users::mode_after_change(named.stat).is_some() {
+        return holding(file, || clear_set_id_bits(file).and_then(|()| truncate(file, length)));
     }
     let limit = |length| {
         with_page_caches(|caches, _| caches.get(named.stat.inode).map(|cache| cache.set_limit(length)))
@@ -199,6 +224,7 @@ pub(super) fn truncate(file: FileId, length: u64) -> Result<(), Errno> {
 pub(super) fn allocate(file: FileId, length: u64) -> Result<(), Errno> {
     let named = snapshot(file).map_err(|_| libc::ENODEV)?;
     if let Some(memory) = writable_memory(&named) {
+        shared::note_change(memory);
         return memory.file.set_len(length.max(shared::stat(memory)?.length)).map_err(errno);
     }
     ask_file(writable(&named).map_err(|_| libc::EBADF)?, FileRequest::Allocate { length })?;
@@ -229,9 +255,18 @@ fn writable_memory(file: &NamedFile) -> Option<&MemoryFile> {
     }
 }
 
-fn set_mode(file: FileId, handle: Handle, mode: u32) -> Result<(), Errno> {
-    ask_file(handle, FileRequest::SetAttributes(Attributes { mode: Some(mode), ..Attributes::default() }))?;
-    with_files(|files| files.named(file).map(|file| file.stat.mode = mode))
+/// Changes the mode of a file of the disk as a change of its bytes does.
+pub(super) fn clear_set_id_bits(file: FileId) -> Result<(), Errno> {
+    let named = snapshot(file)?;
+    if let (Contents::Disk(handle), Some(mode)) = (named.contents, users::mode_after_change(named.stat)) {
+        note_correction();
+        ask_file(
+            handle,
+            FileRequest::SetAttributes(Attributes { mode: Some(mode), ..Attributes::default() }),
+        )?;
+        with_kernel(|kernel| kernel.update_status(named.stat, |saved| saved.mode = mode));
+    }
+    Ok(())
 }
 
 fn set_position(file: FileId, position: u64) -> Result<(), Errno> {

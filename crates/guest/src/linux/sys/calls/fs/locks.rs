@@ -10,9 +10,10 @@ use crate::linux::sys::calls::waiting::{holding, until_released};
 use crate::linux::wire::Errno;
 
 pub(crate) fn flock(fd: Fd, operation: Flags) -> Result<(), Errno> {
-    let file = fd.file()?;
+    let file = fd.file_for_io()?;
     let is_exclusive = match operation.0 & !libc::LOCK_NB {
         libc::LOCK_UN => return with_files(|files| files.flock(file, None)),
+        _ if access_mode(file) == libc::O_ACCMODE => return Err(libc::EBADF),
         libc::LOCK_EX => true,
         libc::LOCK_SH => false,
         _ => return Err(libc::EINVAL),
@@ -23,7 +24,7 @@ pub(crate) fn flock(fd: Fd, operation: Flags) -> Result<(), Errno> {
 /// The commands of fcntl(2) for locks on ranges.
 pub(crate) fn control(file: FileId, command: i32, argument: Ptr<libc::flock>) -> Result<(), Errno> {
     let mut wanted = argument.read()?;
-    let named = contents::snapshot(file).map_err(|_| libc::EBADF)?;
+    let access = access_mode(file);
     let owner = match command {
         libc::F_GETLK | libc::F_SETLK | libc::F_SETLKW => {
             LockOwner::Process(with_kernel(|kernel| kernel.process.id))
@@ -35,8 +36,8 @@ pub(crate) fn control(file: FileId, command: i32, argument: Ptr<libc::flock>) ->
     holding(file, || {
         let range = range(file, &wanted)?;
         let is_exclusive = match i32::from(wanted.l_type) {
-            libc::F_RDLCK if named.can_read() || asks => false,
-            libc::F_WRLCK if named.can_write() || asks => true,
+            libc::F_RDLCK if matches!(access, libc::O_RDONLY | libc::O_RDWR) || asks => false,
+            libc::F_WRLCK if matches!(access, libc::O_WRONLY | libc::O_RDWR) || asks => true,
             libc::F_RDLCK | libc::F_WRLCK => return Err(libc::EBADF),
             libc::F_UNLCK if !asks => {
                 with_files(|files| files.release_range(file, owner, &range));
@@ -55,6 +56,10 @@ pub(crate) fn control(file: FileId, command: i32, argument: Ptr<libc::flock>) ->
         }
         argument.write(wanted)
     })
+}
+
+fn access_mode(file: FileId) -> i32 {
+    with_files(|files| files.status_flags(file)) & libc::O_ACCMODE
 }
 
 /// Takes a lock: at once, or after others have released theirs.

@@ -23,7 +23,9 @@ pub(super) mod watch;
 use std::os::unix::ffi::OsStrExt;
 
 use super::waiting::ask_node;
-use crate::linux::process::{self, with_kernel};
+use crate::linux::kernel::Files;
+use crate::linux::process::{self, with_files, with_kernel};
+use crate::linux::sys::machine::personality;
 use crate::linux::wire::{
     DiskReply, DiskRequest, Errno, FileRequest, Handle, Operation, Outcome, Report, Stat, User,
 };
@@ -31,7 +33,21 @@ use crate::linux::wire::{
 /// Asks the disk, and waits for the reply. A file that the request opens has the returned handle.
 fn ask_disk(request: DiskRequest, user: Option<User>) -> Result<(DiskReply, Handle), Errno> {
     let program = with_kernel(|kernel| kernel.process.program);
-    match ask_node(|call| (Handle::DISK, Operation::Disk { call, request, user, program }))? {
+    let changes = match &request {
+        DiskRequest::Open { flags, .. } => flags.creates,
+        DiskRequest::Stat { .. }
+        | DiskRequest::List { .. }
+        | DiskRequest::ReadLink { .. }
+        | DiskRequest::SyncDirectory { .. }
+        | DiskRequest::SyncAll
+        | DiskRequest::Space => false,
+        _ => true,
+    };
+    let outcome = ask_node(|call| (Handle::DISK, Operation::Disk { call, request, user, program }))?;
+    if changes {
+        with_files(Files::note_directory_change);
+    }
+    match outcome {
         (Outcome::Disk(reply), handle) => Ok((reply?, handle)),
         _ => Err(libc::EIO),
     }
@@ -40,11 +56,19 @@ fn ask_disk(request: DiskRequest, user: Option<User>) -> Result<(DiskReply, Hand
 /// Asks `/dev/shm`, or the root directory and the disk, as the user of the running process.
 fn ask(request: DiskRequest) -> Result<DiskReply, Errno> {
     if let Some(result) = tmpfs::answer(&request) {
-        return result.map(|()| DiskReply::Done);
+        return result;
     }
     match root::answer(&request)? {
         Some(reply) => Ok(reply),
         None => ask_disk(request, users::user()).map(|(reply, _)| reply),
+    }
+}
+
+/// Notes that an earlier release has answered this call otherwise. The replay line of an executable has the version of its
+/// whole machine instead.
+pub(super) fn note_correction() {
+    if !personality().is_installed {
+        process::report(Report::Correction);
     }
 }
 

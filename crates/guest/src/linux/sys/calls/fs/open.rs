@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::thread;
 
 use super::entries::masked;
-use super::path::{Follow, Path, Resolved, names_of_entry, stat_of_entry};
-use super::users::{check_access, user};
-use super::{ask, ask_disk, contents, into_stat, root, running, shared, tmpfs};
+use super::path::{Ending, Follow, Goal, Path, Resolved, names_of_entry, stat_of_entry};
+use super::users::{as_opened, check_access, user};
+use super::{ask, ask_disk, contents, into_stat, note_correction, root, running, shared, tmpfs};
 use crate::linux::kernel::image::Entry;
-use crate::linux::kernel::{Capability, Contents, Entries, FileId, NamedFile, Process};
+use crate::linux::kernel::{Capability, Contents, Device, Entries, FileId, MemoryFile, NamedFile, Process};
 use crate::linux::process::{self, with_files, with_kernel, with_page_caches};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
 use crate::linux::sys::calls::waiting::{ask_node, holding, until_released};
@@ -28,16 +28,28 @@ pub(crate) fn creat(path: Text<'_>, mode: Mode) -> Result<i32, Errno> {
 }
 
 pub(crate) fn openat(directory: Fd, path: Text<'_>, flags: Flags, mode: Mode) -> Result<i32, Errno> {
+    let flags = if flags.has(libc::O_PATH) { Flags(flags.0 & PATH_FLAGS) } else { flags };
+    let is_valid = match (flags.has(libc::O_DIRECTORY), flags.has(UNNAMED)) {
+        (true, _) if flags.has(libc::O_CREAT) => false,
+        (is_directory, true) => is_directory && flags.has(libc::O_ACCMODE),
+        (_, false) => true,
+    };
+    if !is_valid {
+        return Err(libc::EINVAL);
+    }
     let path = Path::at(directory, path)?;
     with_kernel(|kernel| kernel.process.descriptors.check_capacity(1))?;
     let file = super::capture::open(&path, flags, mode).inspect_err(|errno| report_failure(&path, *errno))?;
     process::marks::note_open(file);
-    with_kernel(|kernel| kernel.install(file, flags.0))
+    with_kernel(|kernel| {
+        kernel.node.files.show_append(file, flags.has(libc::O_APPEND));
+        kernel.install(file, flags.0)
+    })
 }
 
 /// Records have 8 bytes each for a number and a position, a length, a type, and the name.
 pub(crate) fn getdents64(fd: Fd, buffer: Ptr<u8>, capacity: usize) -> Result<usize, Errno> {
-    let file = fd.file()?;
+    let file = fd.file_for_io()?;
     holding(file, || {
         let entries = entries(file)?;
         with_files(|files| {
@@ -66,7 +78,7 @@ pub(crate) fn getdents64(fd: Fd, buffer: Ptr<u8>, capacity: usize) -> Result<usi
 }
 
 pub(crate) fn getcwd(buffer: Ptr<u8>, capacity: usize) -> Result<usize, Errno> {
-    if with_kernel(|kernel| kernel.process.is_directory_removed) {
+    if with_kernel(|kernel| kernel.process.removed_directory.is_some()) {
         return Err(libc::ENOENT);
     }
     let mut path = with_kernel(|kernel| {
@@ -94,26 +106,41 @@ pub(crate) fn chroot(path: Text<'_>) -> Result<(), Errno> {
 
 pub(crate) fn fchdir(fd: Fd) -> Result<(), Errno> {
     let file = fd.file()?;
-    let named = with_files(|files| files.named(file).map(|file| (file.stat, file.path.clone())));
-    named.map_err(|_| libc::ENOTDIR).and_then(|(stat, path)| enter(stat, path))
+    let directory = Resolved::of_directory(file).ok_or(libc::ENOTDIR)?;
+    enter(with_files(|files| files.stat(file)), directory.path)
 }
 
 /// Opens a file, without a descriptor. The caller owns a reference.
 pub(crate) fn open_file(path: &Path, flags: Flags, mode: Mode) -> Result<FileId, Errno> {
     let is_exclusive = flags.has(libc::O_CREAT) && flags.has(libc::O_EXCL);
     let follow = Follow::unless(flags.has(libc::O_NOFOLLOW) || is_exclusive);
-    let flags = Flags(flags.0 | if path.names_directory() { libc::O_DIRECTORY } else { 0 });
     if flags.has(libc::O_PATH) {
-        let (stat, path) = path.stat(follow)?;
-        return add(&path, stat, flags, Contents::None);
+        return open_path(path, follow, flags);
     }
     if flags.has(UNNAMED) {
         return open_unnamed(path, flags, mode);
     }
-    if flags.has(libc::O_CREAT) && flags.has(libc::O_DIRECTORY) {
-        return Err(if path.names_directory() { libc::EISDIR } else { libc::EINVAL });
+    let goal = if flags.has(libc::O_CREAT) { Goal::Creation(follow) } else { Goal::File(follow) };
+    path.resolve(goal, |path| open_resolved(path, flags, mode))
+}
+
+pub(super) fn open_resolved(path: &Resolved, mut flags: Flags, mode: Mode) -> Result<FileId, Errno> {
+    if path.ending != Ending::Name {
+        if flags.has(libc::O_CREAT) {
+            return Err(if flags.has(libc::O_EXCL) { libc::EEXIST } else { libc::EISDIR });
+        }
+        flags.0 |= libc::O_DIRECTORY;
     }
-    path.resolve(follow, |path| match path.on_disk().and_then(|_| open_on_disk(path, flags, mode)) {
+    if let Some(stat) = path.removed {
+        return add(path, stat, flags, Contents::Directory(None));
+    }
+    // A directory cannot be opened for writing, and no other file may be changed by the attempt.
+    if flags.has(libc::O_DIRECTORY) && flags.has(WRITING) {
+        let (stat, _) = path.lstat()?;
+        path.check_ending(stat)?;
+        return Err(if stat.file_type == FileType::Directory { libc::EISDIR } else { libc::ENOTDIR });
+    }
+    match path.on_disk().and_then(|_| open_on_disk(path, flags, mode)) {
         Err(libc::ENOENT) => open_in_image(path, flags),
         Err(libc::EROFS)
             if flags.has(libc::O_CREAT) && tmpfs::has(&path.path) && tmpfs::find(&path.path).is_err() =>
@@ -122,26 +149,44 @@ pub(crate) fn open_file(path: &Path, flags: Flags, mode: Mode) -> Result<FileId,
             add_regular(path, shared::stat(&memory)?, flags, Contents::Memory(memory), true)
         }
         Err(libc::EROFS) if path.is_in_image() => open_in_image(path, flags),
+        Err(libc::EACCES) if flags.has(libc::O_DIRECTORY) => {
+            Err(if path.lstat()?.0.file_type == FileType::Directory { libc::EACCES } else { libc::ENOTDIR })
+        }
         opened => opened,
-    })
+    }
+}
+
+/// Opens a file with `O_PATH`.
+fn open_path(path: &Path, follow: Follow, flags: Flags) -> Result<FileId, Errno> {
+    let (stat, path) = path.stat(follow)?;
+    let original = path.descriptor().filter(|_| follow == Follow::Yes);
+    let Some(name) = original.and_then(|file| with_files(|files| files.name(file))) else {
+        return add(&path, stat, flags, Contents::None);
+    };
+    let file = add(&Resolved::of_open_file(name.path), stat, flags, Contents::None)?;
+    if name.is_removed {
+        with_files(|files| files.note_removal(file));
+    }
+    Ok(file)
 }
 
 /// Creates a file of `O_TMPFILE`. It keeps that flag only if linkat(2) may give it a name.
 fn open_unnamed(directory: &Path, flags: Flags, mode: Mode) -> Result<FileId, Errno> {
-    if flags.has(libc::O_CREAT) || !flags.has(libc::O_DIRECTORY) || !flags.has(libc::O_ACCMODE) {
-        return Err(libc::EINVAL);
-    }
-    let (stat, mut label) = directory.stat(Follow::unless(flags.has(libc::O_NOFOLLOW)))?;
-    check_search(stat)?;
-    label.push(b"#unnamed");
     let creation = Flags(flags.0 & !libc::O_DIRECTORY | libc::O_CREAT | libc::O_EXCL);
-    let opened = if tmpfs::has(&label.path) {
-        let memory = tmpfs::create(&label.path, FileType::Regular, masked(mode))?;
-        with_kernel(|kernel| kernel.node.shared_memory.remove(&label.path))?;
+    let opened = directory.resolve(Goal::File(Follow::unless(flags.has(libc::O_NOFOLLOW))), |directory| {
+        let (stat, mut label) = directory.lstat()?;
+        check_search(stat)?;
+        if label.removed.is_some() {
+            return Err(libc::EPERM);
+        }
+        label.push(b"#unnamed");
+        label.ending = Ending::Name;
+        if !tmpfs::has(&label.path) {
+            return open_on_disk(&label, creation, mode);
+        }
+        let memory = tmpfs::create_unnamed(&label.path, masked(mode))?;
         add_regular(&label, shared::stat(&memory)?, creation, Contents::Memory(memory), true)
-    } else {
-        open_on_disk(&label, creation, mode)
-    };
+    });
     let file = opened.map_err(|errno| {
         if errno == libc::EOPNOTSUPP { refused("open with O_TMPFILE", errno) } else { errno }
     })?;
@@ -155,10 +200,10 @@ fn open_on_disk(path: &Resolved, flags: Flags, mode: Mode) -> Result<FileId, Err
     running::check_open(path, flags)?;
     let (umask, is_watching) = with_kernel(|kernel| (kernel.process.umask, kernel.node.files.is_watching()));
     let request = OpenFlags {
-        writes: flags.has(libc::O_ACCMODE),
+        writes: flags.has(WRITING),
         creates: flags.has(libc::O_CREAT),
         is_exclusive: flags.has(libc::O_EXCL),
-        truncates: flags.has(libc::O_TRUNC) && !flags.has(libc::O_DIRECTORY),
+        truncates: flags.has(libc::O_TRUNC),
         appends: flags.has(libc::O_APPEND),
         is_unnamed: flags.has(UNNAMED),
         mode: mode.0 & !umask & 0o7777,
@@ -188,9 +233,19 @@ fn open_on_disk(path: &Resolved, flags: Flags, mode: Mode) -> Result<FileId, Err
     match stat.file_type {
         FileType::Regular => add_regular(path, stat, flags, contents, is_new),
         FileType::Directory => add(path, stat, flags, Contents::Directory(None)),
-        FileType::Symlink => Err(libc::ELOOP),
+        _ => open_special(path, stat, flags),
+    }
+}
+
+/// Opens a FIFO. A link and a socket cannot be opened.
+fn open_special(path: &Resolved, stat: Stat, flags: Flags) -> Result<FileId, Errno> {
+    match stat.file_type {
         _ if flags.has(libc::O_DIRECTORY) => Err(libc::ENOTDIR),
-        FileType::Fifo => check_permission(stat, flags).and_then(|()| open_fifo(stat.inode, flags)),
+        FileType::Symlink => Err(libc::ELOOP),
+        FileType::Fifo => {
+            check_permission(stat, flags)?;
+            open_fifo(stat, Some(&path.path), flags)
+        }
         _ => check_permission(stat, flags).and(Err(libc::ENXIO)),
     }
 }
@@ -208,6 +263,9 @@ fn add_regular(
     }
     let file = add_checked(path, stat, flags, contents, is_new)?;
     if flags.has(libc::O_TRUNC) {
+        if !is_new {
+            contents::clear_set_id_bits(file).inspect_err(|_| with_files(|files| files.release(file)))?;
+        }
         let resized = with_page_caches(|caches, _| caches.get(stat.inode).map(|cache| cache.resized(0)));
         resized.transpose().map_err(errno)?;
         with_files(|files| (!is_new).then(|| files.notify(&path.path, stat, libc::IN_MODIFY, 0)));
@@ -224,22 +282,14 @@ fn open_in_image(path: &Resolved, flags: Flags) -> Result<FileId, Errno> {
     let contents = match entry {
         _ if flags.has(libc::O_CREAT) && flags.has(libc::O_EXCL) => return Err(libc::EEXIST),
         _ if stat.file_type == FileType::Directory => Contents::Directory(None),
-        Entry::Symlink(_) => return Err(libc::ELOOP),
-        Entry::Descriptor(file) => return holding(file, || reopen(file, flags)),
+        Entry::Descriptor(file) if !flags.has(libc::O_NOFOLLOW) => {
+            return holding(file, || reopen(file, flags));
+        }
+        Entry::Symlink(_) | Entry::Descriptor(_) => return open_special(&path, stat, flags),
         _ if flags.has(libc::O_DIRECTORY) => return Err(libc::ENOTDIR),
-        Entry::Device(device) => return Ok(with_files(|files| files.open_device(device, flags.0))),
-        Entry::Memory(_) if stat.file_type == FileType::Fifo => {
-            return check_permission(stat, flags).and_then(|()| open_fifo(stat.inode, flags));
-        }
-        Entry::Memory(_) if stat.file_type == FileType::Socket => return Err(libc::ENXIO),
-        Entry::Memory(memory) => {
-            running::check_open(&path, flags)?;
-            if flags.has(libc::O_TRUNC) {
-                check_permission(stat, flags).and_then(|()| check_access(stat, libc::W_OK))?;
-                memory.file.set_len(0).map_err(errno)?;
-            }
-            Contents::Memory(memory)
-        }
+        Entry::Device(device) => return Ok(open_device(device, Some(&path.path), stat, flags)),
+        Entry::Memory(_) if stat.file_type != FileType::Regular => return open_special(&path, stat, flags),
+        Entry::Memory(memory) => return open_memory(&path, memory, flags),
         _ if flags.has(libc::O_ACCMODE) => return Err(libc::EACCES),
         Entry::File(bytes) => Contents::Synthetic(bytes.into()),
         Entry::Machine(path) | Entry::Shared(path, _) => {
@@ -250,38 +300,66 @@ fn open_in_image(path: &Resolved, flags: Flags) -> Result<FileId, Errno> {
     add(&path, stat, flags, contents)
 }
 
-/// Opens the file of a descriptor again, for its path in `/proc/self/fd`.
-fn reopen(file: FileId, flags: Flags) -> Result<FileId, Errno> {
-    let (stat, device, path) = with_files(|files| {
-        (files.stat(file), files.device(file), files.named(file).map(|file| file.path.clone()))
-    });
-    match (device, path) {
-        (Some(device), _) => Ok(with_files(|files| files.open_device(device, flags.0))),
-        (_, Ok(path)) => {
-            let path = Resolved::of_open_file(path);
-            if path.is_in_image() {
-                open_in_image(&path, flags)
-            } else if path.lstat().is_ok_and(|(found, _)| found.inode == stat.inode) {
-                open_on_disk(&path, flags, Mode(stat.mode))
-            } else {
-                reopen_unlinked(file, &path, flags)
-            }
-        }
-        _ if stat.file_type == FileType::Fifo => open_fifo(stat.inode, flags),
-        _ => Err(libc::ENXIO),
+fn open_memory(path: &Resolved, memory: Arc<MemoryFile>, flags: Flags) -> Result<FileId, Errno> {
+    running::check_open(path, flags)?;
+    if flags.has(libc::O_TRUNC) {
+        check_permission(shared::stat(&memory)?, flags)?;
+        memory.file.set_len(0).map_err(errno)?;
+        shared::note_change(&memory);
     }
+    add(path, shared::stat(&memory)?, flags, Contents::Memory(memory))
+}
+
+fn open_device(device: Device, path: Option<&[u8]>, stat: Stat, flags: Flags) -> FileId {
+    with_files(|files| {
+        let file = files.open_device(device, flags.0);
+        path.inspect(|path| files.set_name(file, path.to_vec(), stat));
+        file
+    })
+}
+
+/// Opens the file of a descriptor again, for its path in `/proc/self/fd`. It is no directory.
+fn reopen(original: FileId, flags: Flags) -> Result<FileId, Errno> {
+    let (stat, device, name) =
+        with_files(|files| (files.stat(original), files.device(original), files.name(original)));
+    if flags.has(libc::O_DIRECTORY) {
+        return Err(libc::ENOTDIR);
+    }
+    if let Some(device) = device {
+        return Ok(open_device(device, name.as_ref().map(|name| &name.path[..]), stat, flags));
+    }
+    let Some(name) = name else {
+        return if stat.file_type == FileType::Fifo {
+            open_fifo(stat, None, flags)
+        } else {
+            Err(libc::ENXIO)
+        };
+    };
+    let path = Resolved::of_open_file(name.path);
+    let file = match contents::snapshot(original).map(|named| named.contents) {
+        _ if stat.file_type != FileType::Regular => open_special(&path, contents::stat(original)?, flags),
+        Ok(Contents::Memory(memory)) => open_memory(&path, memory, flags),
+        _ if name.is_removed => reopen_unlinked(original, &path, flags),
+        _ if path.is_in_image() => open_in_image(&path, flags),
+        _ => match path.lstat() {
+            Ok((found, _)) if found.inode == stat.inode => open_on_disk(&path, flags, Mode(stat.mode)),
+            Err(libc::EACCES) => Err(libc::EACCES),
+            _ => reopen_unlinked(original, &path, flags),
+        },
+    }?;
+    if name.is_removed {
+        with_files(|files| files.note_removal(file));
+    }
+    Ok(file)
 }
 
 /// Opens a file again that is no longer at its path. The disk cannot give it more access than it has.
 fn reopen_unlinked(original: FileId, path: &Resolved, flags: Flags) -> Result<FileId, Errno> {
     let (named, stat) = (contents::snapshot(original)?, contents::stat(original)?);
     let Contents::Disk(disk) = named.contents else { return Err(libc::ENOENT) };
-    if flags.has(libc::O_DIRECTORY) {
-        return Err(libc::ENOTDIR);
-    }
     check_permission(stat, flags)?;
     let must_append = named.flags & libc::O_APPEND != 0 && !flags.has(libc::O_APPEND);
-    if flags.has(libc::O_ACCMODE | libc::O_TRUNC) && (!named.can_write() || must_append) {
+    if flags.has(WRITING) && (!named.can_write() || must_append) {
         let call = "open with more write access than the descriptor of an unlinked file has";
         return Err(unsupported(call.into(), libc::EACCES));
     }
@@ -294,9 +372,14 @@ fn reopen_unlinked(original: FileId, path: &Resolved, flags: Flags) -> Result<Fi
     }
 }
 
-fn open_fifo(inode: u64, flags: Flags) -> Result<FileId, Errno> {
-    let access = flags.0 & libc::O_ACCMODE;
-    let file = with_files(|files| files.open_fifo(inode, access));
+/// `path` is `None` for a pipe without a name.
+fn open_fifo(stat: Stat, path: Option<&[u8]>, flags: Flags) -> Result<FileId, Errno> {
+    let access = Some(flags.0 & libc::O_ACCMODE).filter(|it| *it != libc::O_ACCMODE).ok_or(libc::EINVAL)?;
+    let file = with_files(|files| {
+        let file = files.open_fifo(stat.inode, access);
+        path.inspect(|path| files.set_name(file, path.to_vec(), stat));
+        file
+    });
     let met = until_released(|files| match (flags.has(libc::O_NONBLOCK), access) {
         _ if files.has_met_other_end(file) => Ok(()),
         (false, _) => Err(libc::EAGAIN),
@@ -324,11 +407,14 @@ fn add_checked(
     let status = flags.0 & !CREATION_FLAGS | LARGE_FILE;
     let file = NamedFile { path: path.path.clone(), stat, flags: status, contents, position: 0 };
     let refusal = match stat.file_type {
-        FileType::Directory if flags.has(libc::O_ACCMODE | libc::O_CREAT) => Some(libc::EISDIR),
-        FileType::Regular if flags.has(libc::O_DIRECTORY) => Some(libc::ENOTDIR),
+        FileType::Directory if flags.has(WRITING | libc::O_CREAT) => Some(libc::EISDIR),
+        kind if kind != FileType::Directory && flags.has(libc::O_DIRECTORY) => Some(libc::ENOTDIR),
         _ if is_permitted => None,
-        _ => check_permission(stat, flags).err(),
+        _ => path.check_ending(stat).and_then(|()| check_permission(stat, flags)).err(),
     };
+    if refusal.is_some() && stat.file_type != FileType::Regular {
+        note_correction();
+    }
     with_files(|files| {
         let file = files.open_named(file);
         if let Some(errno) = refusal {
@@ -344,7 +430,7 @@ fn check_permission(stat: Stat, flags: Flags) -> Result<(), Errno> {
     check_access(
         stat,
         match flags.0 & libc::O_ACCMODE {
-            libc::O_RDONLY => libc::R_OK,
+            libc::O_RDONLY if !flags.has(libc::O_TRUNC) => libc::R_OK,
             libc::O_WRONLY => libc::W_OK,
             _ => libc::R_OK | libc::W_OK,
         },
@@ -361,17 +447,24 @@ fn entries(file: FileId) -> Result<Entries, Errno> {
     };
     let mut listed: Vec<_> = if path.is_in_image() {
         let typed = |name: Vec<u8>| {
-            let (stat, _) = Resolved::of_open_file([&path.path[..], b"/", &name].concat()).lstat().ok()?;
+            let entry = Resolved::of_open_file([&path.path[..], b"/", &name].concat());
+            let (stat, _) = as_opened(|| entry.lstat()).ok()?;
             Some((name, (stat.file_type, stat.inode)))
         };
-        names_of_entry(path.image_entry()?.0, &path.path)?.into_iter().filter_map(typed).collect()
-    } else if let DiskReply::Entries(entries) = ask(DiskRequest::List { path: path.path })? {
+        names_of_entry(as_opened(|| path.image_entry())?.0, &path.path)?
+            .into_iter()
+            .filter_map(typed)
+            .collect()
+    } else if let DiskReply::Entries(entries) =
+        as_opened(|| ask(DiskRequest::List { path: path.path.clone() }))?
+    {
         entries
     } else {
         return Err(libc::EIO);
     };
     with_kernel(|kernel| kernel.node.identity.arrange(&mut listed));
-    let dots = [".", ".."].map(|name| (name.into(), (FileType::Directory, inode_by_name(name.as_bytes()))));
+    let dots = [(".", with_files(|files| files.stat(file)).inode), ("..", inode_by_name(b".."))];
+    let dots = dots.map(|(name, inode)| (name.into(), (FileType::Directory, inode)));
     let entries: Entries = dots.into_iter().chain(listed).collect();
     with_files(|files| {
         files.named(file).map(|file| file.contents = Contents::Directory(Some(Arc::clone(&entries))))
@@ -387,7 +480,7 @@ fn enter(stat: Stat, path: Vec<u8>) -> Result<(), Errno> {
     check_search(stat)?;
     with_kernel(|kernel| {
         kernel.process.directory = path;
-        kernel.process.is_directory_removed = stat.links == 0;
+        kernel.process.removed_directory = (stat.links == 0).then_some(stat);
     });
     Ok(())
 }
@@ -405,5 +498,9 @@ fn report_failure(path: &Path, errno: Errno) {
 const LARGE_FILE: i32 = 0o100_000;
 /// The bit that `O_TMPFILE` has besides `O_DIRECTORY`.
 pub(super) const UNNAMED: i32 = libc::O_TMPFILE & !libc::O_DIRECTORY;
+/// The flags that `O_PATH` does not ignore.
+const PATH_FLAGS: i32 = libc::O_PATH | libc::O_DIRECTORY | libc::O_NOFOLLOW | libc::O_CLOEXEC;
+/// The flags that need the permission to write.
+const WRITING: i32 = libc::O_ACCMODE | libc::O_TRUNC;
 const READ_WRITE: u32 = libc::S_IRUSR | libc::S_IWUSR;
 const RECORD_HEAD_BYTES: usize = 19;

@@ -10,7 +10,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::users::{check_access, user};
+use super::users::{check_access, check_search, user};
 use super::{ask_disk, ask_file, contents, into_stat, note_file};
 use crate::linux::kernel::image::MOUNTS;
 use crate::linux::kernel::{Contents, FileId};
@@ -121,7 +121,7 @@ impl Root {
                 }
                 (Some(parent), _) if parent.file_type != FileType::Directory => return Err(libc::ENOTDIR),
                 (Some(parent), _) => {
-                    check_access(parent, libc::X_OK)?;
+                    check_search(parent)?;
                     Some(self.look_up(prefix).ok_or(libc::ENOENT)?)
                 }
             };
@@ -283,7 +283,10 @@ fn move_to_disk(file: FileId, path: &[u8]) -> Result<(), Errno> {
 
 /// Checks that the user may search the directories above an entry, which are on the disk.
 fn check_search_on_disk(path: &[u8]) -> Result<(), Errno> {
-    let Some(user) = user().filter(|user| !user.is_privileged && path.contains(&b'/')) else { return Ok(()) };
+    let Some(user) = user().filter(|user| !user.is_privileged && !user.may_search && path.contains(&b'/'))
+    else {
+        return Ok(());
+    };
     match ask_disk(DiskRequest::Stat { path: path.to_vec() }, Some(user)) {
         Ok(_) | Err(libc::ENOENT) => Ok(()),
         Err(errno) => Err(errno),

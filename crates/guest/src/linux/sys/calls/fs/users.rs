@@ -1,23 +1,48 @@
 //! The permission checks that the disk does not make itself.
 
 use super::path::Resolved;
-use crate::linux::kernel::Capability;
+use crate::linux::kernel::{Capability, Thread};
 use crate::linux::process::{self, with_kernel};
 use crate::linux::wire::{Errno, FileType, Stat, User};
 
-/// The user of a request to the disk. `None` if the node has only one.
+/// The user of a request to the disk. `None` if the permissions of the owner apply, because the node has one user.
 pub(super) fn user() -> Option<User> {
-    has_users().then(own_user)
+    let user = own_user();
+    (has_users() || user.may_search).then_some(user)
 }
 
 /// Calls `f` without permission checks in the running thread.
 pub(crate) fn privileged<R>(f: impl FnOnce() -> R) -> R {
-    let set =
-        |is_privileged| with_kernel(|kernel| kernel.thread(process::current()).is_privileged = is_privileged);
-    set(true);
+    with_flag(|thread| &mut thread.is_privileged, f)
+}
+
+/// Calls `f` while the layers of the file system let the running thread search each directory.
+pub(super) fn searching<R>(f: impl FnOnce() -> R) -> R {
+    with_flag(|thread| &mut thread.may_search, f)
+}
+
+/// Makes a request by the path of an open file, whose permissions were checked when it was opened.
+pub(super) fn as_opened<T>(request: impl Fn() -> Result<T, Errno>) -> Result<T, Errno> {
+    match request() {
+        Err(libc::EACCES) => {
+            super::note_correction();
+            privileged(|| searching(request))
+        }
+        result => result,
+    }
+}
+
+fn with_flag<R>(flag: fn(&mut Thread) -> &mut bool, f: impl FnOnce() -> R) -> R {
+    let set = |value| with_kernel(|kernel| std::mem::replace(flag(kernel.thread(process::current())), value));
+    let before = set(true);
     let result = f();
-    set(false);
+    set(before);
     result
+}
+
+/// `EACCES` unless the running thread may search a directory on the way to a file.
+pub(super) fn check_search(directory: Stat) -> Result<(), Errno> {
+    if own_user().may_search { Ok(()) } else { check_access(directory, libc::X_OK) }
 }
 
 pub(super) fn has_users() -> bool {
@@ -42,8 +67,7 @@ pub(super) fn without_set_id_bits(stat: Stat) -> Option<u32> {
 
 /// The mode that a file gets if the running process changes its bytes. `None` if it stays.
 pub(super) fn mode_after_change(stat: Stat) -> Option<u32> {
-    let is_ordinary =
-        || has_users() && !with_kernel(|kernel| kernel.process.credentials.has(Capability::Fsetid));
+    let is_ordinary = || !with_kernel(|kernel| kernel.process.credentials.has(Capability::Fsetid));
     without_set_id_bits(stat).filter(|_| is_ordinary())
 }
 
@@ -71,6 +95,11 @@ pub(super) fn check_sticky(path: &Resolved) -> Result<(), Errno> {
 fn own_user() -> User {
     with_kernel(|kernel| {
         let user = kernel.process.credentials.for_files();
-        User { is_privileged: user.is_privileged || kernel.thread(process::current()).is_privileged, ..user }
+        let thread = kernel.thread(process::current());
+        User {
+            is_privileged: user.is_privileged || thread.is_privileged,
+            may_search: thread.may_search,
+            ..user
+        }
     })
 }

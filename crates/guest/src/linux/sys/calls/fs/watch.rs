@@ -1,6 +1,7 @@
 //! The calls of inotify(7).
 
 use super::path::{Follow, Path};
+use super::users::check_access;
 use crate::linux::kernel::Files;
 use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Text};
@@ -24,6 +25,7 @@ pub(crate) fn inotify_add_watch(fd: Fd, path: Text<'_>, mask: Flags) -> Result<i
     if mask & libc::IN_ONLYDIR != 0 && stat.file_type != FileType::Directory {
         return Err(libc::ENOTDIR);
     }
+    check_access(stat, libc::R_OK)?;
     with_kernel(|kernel| {
         fd.file_in(kernel).and_then(|file| kernel.node.files.add_watch(file, path.path, stat.inode, mask))
     })

@@ -178,8 +178,10 @@ fn wait_for_any(wanted: &[(i32, u32)], always: u32, deadline: Option<Duration>) 
     });
     let result = until_ready(&awaited, deadline, OnSignal::Fails, |kernel| {
         let conditions = |&(fd, conditions): &(i32, u32)| match kernel.file(fd) {
-            Ok(file) => kernel.node.files.readiness(file) & (conditions | always),
-            Err(_) => ready::when(fd >= 0, INVALID),
+            Ok(file) if !kernel.node.files.is_path_only(file) => {
+                kernel.node.files.readiness(file) & (conditions | always)
+            }
+            _ => ready::when(fd >= 0, INVALID),
         };
         let found: Vec<u32> = wanted.iter().map(conditions).collect();
         if found.iter().any(|conditions| *conditions != 0) { Ok(found) } else { Err(libc::EAGAIN) }

@@ -5,9 +5,9 @@
 use super::{Class, classify, read_device, write_from};
 use crate::linux::kernel::{FileId, ready};
 use crate::linux::process::with_files;
-use crate::linux::sys::calls::arguments::{Data, Fd, Flags, Ptr, TRANSFER_BYTES_MAX};
+use crate::linux::sys::calls::arguments::{Buffers, Data, Fd, Flags, IoVec, Ptr, TRANSFER_BYTES_MAX};
 use crate::linux::sys::calls::fs::contents;
-use crate::linux::sys::calls::waiting::{holding, receive, send};
+use crate::linux::sys::calls::waiting::{holding, raise_sigpipe, receive, send};
 use crate::linux::wire::{Errno, FileType, Stat};
 
 /// One side of a transfer.
@@ -23,6 +23,9 @@ struct End {
 
 pub(crate) fn sendfile(target: Fd, source: Fd, offset: Ptr<i64>, length: usize) -> Result<usize, Errno> {
     let (source, target) = (End::source(source, offset)?, End::target(target, Ptr::NULL)?);
+    if length == 0 && target.is_pipe() {
+        return target.write_nothing();
+    }
     if target.appends() || matches!(source.class, Class::Stream) && (source.is_pipe() || !target.is_pipe()) {
         return Err(libc::EINVAL);
     }
@@ -37,17 +40,56 @@ pub(crate) fn splice(
     length: usize,
     flags: Flags,
 ) -> Result<usize, Errno> {
-    const FLAGS: u32 =
-        libc::SPLICE_F_MOVE | libc::SPLICE_F_NONBLOCK | libc::SPLICE_F_MORE | libc::SPLICE_F_GIFT;
     if length == 0 {
         return Ok(0);
     }
-    let is_nonblocking = flags.only(FLAGS.cast_signed())?.has(libc::SPLICE_F_NONBLOCK.cast_signed());
+    let is_nonblocking = is_nonblocking(flags)?;
     let (source, target) = (End::source(source, source_offset)?, End::target(target, target_offset)?);
     if !source.is_pipe() && !target.is_pipe() || source.is_same_file(&target) || target.appends() {
         return Err(libc::EINVAL);
     }
     transfer(&source, &target, length, is_nonblocking)
+}
+
+/// Copies bytes from one pipe to another, and leaves them in the first.
+pub(crate) fn tee(source: Fd, target: Fd, length: usize, flags: Flags) -> Result<usize, Errno> {
+    let is_nonblocking = is_nonblocking(flags)?;
+    if length == 0 {
+        return Ok(0);
+    }
+    let (source, target) = (End::source(source, Ptr::NULL)?, End::target(target, Ptr::NULL)?);
+    if !source.is_pipe() || !target.is_pipe() || source.is_same_file(&target) {
+        return Err(libc::EINVAL);
+    }
+    let is_nonblocking = is_nonblocking || (source.status | target.status) & libc::O_NONBLOCK != 0;
+    let copy = || {
+        let bytes = source.peek(length, is_nonblocking)?;
+        target.write_part(&bytes, is_nonblocking)
+    };
+    holding(source.file, || holding(target.file, copy))
+}
+
+/// Writes to a pipe, or reads from one that is open only for that. The bytes are copied at once.
+pub(crate) fn vmsplice(fd: Fd, vector: Ptr<IoVec>, count: usize, flags: Flags) -> Result<usize, Errno> {
+    let is_nonblocking = is_nonblocking(flags)?;
+    let source = End::source(fd, Ptr::NULL);
+    let (writes, end) =
+        End::target(fd, Ptr::NULL).map(|it| (true, it)).or_else(|_| source.map(|it| (false, it)))?;
+    let buffers = vector.read_vector(count)?;
+    match buffers.length() {
+        0 => Ok(0),
+        _ if !end.is_pipe() => Err(libc::EBADF),
+        _ if writes => holding(end.file, || end.write_part(&buffers.gather()?.copy()?, is_nonblocking)),
+        _ => receive(end.file, Flags(if is_nonblocking { libc::MSG_DONTWAIT } else { 0 }), |kernel| {
+            buffers.fill(|buffer| kernel.node.files.read(end.file, buffer))
+        }),
+    }
+}
+
+fn is_nonblocking(flags: Flags) -> Result<bool, Errno> {
+    const FLAGS: u32 =
+        libc::SPLICE_F_MOVE | libc::SPLICE_F_NONBLOCK | libc::SPLICE_F_MORE | libc::SPLICE_F_GIFT;
+    Ok(flags.only(FLAGS.cast_signed())?.has(libc::SPLICE_F_NONBLOCK.cast_signed()))
 }
 
 pub(crate) fn copy_file_range(
@@ -86,9 +128,13 @@ fn transfer(source: &End, target: &End, length: usize, is_nonblocking: bool) -> 
             let capacity = if target.is_pipe() { target.free_space(is_nonblocking)? } else { CHUNK_BYTES };
             let bytes = source.peek(length.min(capacity), is_nonblocking)?;
             let moved = match (&source.class, &target.class) {
-                _ if bytes.is_empty() => Ok(0),
+                _ if bytes.is_empty() => target.write_nothing(),
                 (Class::Stream, Class::Stream) => between_streams(source, target, &bytes),
                 (Class::Stream, _) => from_pipe(source, target, bytes),
+                // The two ends have one position, which the write moves.
+                _ if source.file == target.file && source.offset.address() == target.offset.address() => {
+                    target.write(&bytes)
+                }
                 _ => target.write(&bytes).and_then(|count| source.advance(count).map(|()| count)),
             };
             if moved != Err(TAKEN) {
@@ -142,7 +188,11 @@ impl End {
         let (file, class) = classify(fd, offset.read_optional()?)?;
         let (stat, status) = with_files(|files| (files.stat(file), files.status_flags(file)));
         match class {
-            _ if status & libc::O_ACCMODE == wrong_access || status & libc::O_PATH != 0 => Err(libc::EBADF),
+            _ if [wrong_access, libc::O_ACCMODE].contains(&(status & libc::O_ACCMODE))
+                || status & libc::O_PATH != 0 =>
+            {
+                Err(libc::EBADF)
+            }
             Class::Stream if !matches!(stat.file_type, FileType::Fifo | FileType::Socket) => {
                 Err(libc::EINVAL)
             }
@@ -200,6 +250,23 @@ impl End {
         let offset = self.offset.read_optional()?;
         let count = write_from(self.fd, Data::Kernel(bytes), offset, 0)?;
         self.offset.write_optional(offset.unwrap_or(0) + (count as u64).cast_signed()).map(|()| count)
+    }
+
+    /// Writes as many bytes as a pipe takes.
+    fn write_part(&self, bytes: &[u8], is_nonblocking: bool) -> Result<usize, Errno> {
+        if bytes.is_empty() {
+            return self.write_nothing();
+        }
+        self.write(&bytes[..bytes.len().min(self.free_space(is_nonblocking)?)])
+    }
+
+    /// At the end of its source, a transfer still fails if its target is a pipe without readers.
+    fn write_nothing(&self) -> Result<usize, Errno> {
+        if self.is_pipe() && with_files(|files| files.readiness(self.file)) & ready::ERR != 0 {
+            raise_sigpipe();
+            return Err(libc::EPIPE);
+        }
+        Ok(0)
     }
 
     fn advance(&self, count: usize) -> Result<(), Errno> {

@@ -2,14 +2,14 @@
 
 mod holes;
 
-use super::path::Path;
+use super::path::{Follow, Path};
 use super::{ask, ask_file, contents, open};
 use crate::linux::kernel::Contents;
 use crate::linux::process::with_files;
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Text};
 use crate::linux::sys::calls::refused;
 use crate::linux::sys::calls::waiting::holding;
-use crate::linux::wire::{DiskRequest, Errno, FileRequest};
+use crate::linux::wire::{DiskRequest, Errno, FileRequest, FileType};
 
 pub(crate) fn fsync(fd: Fd) -> Result<(), Errno> {
     contents::sync(fd.file()?, false)
@@ -46,7 +46,7 @@ pub(crate) fn syncfs(fd: Fd) -> Result<(), Errno> {
 pub(crate) fn sync_file_range(fd: Fd, offset: i64, length: i64, flags: Flags) -> Result<(), Errno> {
     const FLAGS: u32 =
         libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
-    let file = fd.file()?;
+    let file = fd.file_for_io()?;
     flags.only(FLAGS.cast_signed())?;
     if offset < 0 || length < 0 {
         return Err(libc::EINVAL);
@@ -56,19 +56,27 @@ pub(crate) fn sync_file_range(fd: Fd, offset: i64, length: i64, flags: Flags) ->
 
 pub(crate) fn truncate(path: Text<'_>, length: i64) -> Result<(), Errno> {
     let length = length.try_into().map_err(|_| libc::EINVAL)?;
-    let file = open::open_file(&Path::at(Fd::CWD, path)?, Flags(libc::O_WRONLY | libc::O_NONBLOCK), Mode(0))?;
+    let path = Path::at(Fd::CWD, path)?;
+    super::note_correction();
+    match path.stat(Follow::Yes)?.0.file_type {
+        FileType::Regular => {}
+        FileType::Directory => return Err(libc::EISDIR),
+        _ => return Err(libc::EINVAL),
+    }
+    let file = open::open_file(&path, Flags(libc::O_WRONLY | libc::O_NONBLOCK), Mode(0))?;
     let result = contents::truncate(file, length);
     with_files(|files| files.release(file));
     result
 }
 
 pub(crate) fn ftruncate(fd: Fd, length: i64) -> Result<(), Errno> {
-    contents::truncate(fd.file()?, length.try_into().map_err(|_| libc::EINVAL)?)
+    let length = length.try_into().map_err(|_| libc::EINVAL)?;
+    contents::truncate(fd.file_for_io()?, length)
 }
 
 pub(crate) fn fallocate(fd: Fd, mode: Flags, offset: i64, length: i64) -> Result<(), Errno> {
     const ZEROS: i32 = libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE;
-    let file = fd.file()?;
+    let file = fd.file_for_io()?;
     if offset < 0 || length <= 0 {
         return Err(libc::EINVAL);
     }
@@ -79,11 +87,15 @@ pub(crate) fn fallocate(fd: Fd, mode: Flags, offset: i64, length: i64) -> Result
     if mode.0 & ZEROS == ZEROS || mode.has(libc::FALLOC_FL_PUNCH_HOLE) && !keeps_size {
         return Err(libc::EOPNOTSUPP);
     }
-    if !contents::snapshot(file).map_err(|_| libc::ENODEV)?.can_write() {
-        return Err(libc::EBADF);
+    match with_files(|files| (files.status_flags(file) & libc::O_ACCMODE, files.stat(file).file_type)) {
+        (libc::O_RDONLY | libc::O_ACCMODE, _) => return Err(libc::EBADF),
+        (_, FileType::Regular) => {}
+        (_, FileType::Fifo) => return Err(libc::ESPIPE),
+        _ => return Err(libc::ENODEV),
     }
     let end = offset.checked_add(length).ok_or(libc::EFBIG)?.cast_unsigned();
     holding(file, || {
+        contents::clear_set_id_bits(file)?;
         if mode.has(ZEROS) {
             holes::punch(file, offset.cast_unsigned(), end)?;
         }
@@ -92,14 +104,29 @@ pub(crate) fn fallocate(fd: Fd, mode: Flags, offset: i64, length: i64) -> Result
             Contents::Disk(handle) if !mode.has(libc::FALLOC_FL_PUNCH_HOLE) => {
                 ask_file(handle, FileRequest::Reserve { length: end }).map(drop)
             }
+            Contents::Disk(handle) => {
+                super::note_correction();
+                ask_file(handle, FileRequest::NoteHole { start: offset.cast_unsigned(), end }).map(drop)
+            }
+            Contents::Memory(memory) => {
+                super::shared::note_change(&memory);
+                Ok(())
+            }
             _ => Ok(()),
         }
     })
 }
 
 /// A hint.
-pub(crate) fn fadvise64(fd: Fd, _offset: i64, _length: i64, _advice: i32) -> Result<(), Errno> {
-    contents::snapshot(fd.file()?).map(drop).map_err(|_| libc::ESPIPE)
+pub(crate) fn fadvise64(fd: Fd, _offset: i64, length: i64, advice: i32) -> Result<(), Errno> {
+    let file = fd.file_for_io()?;
+    match with_files(|files| files.stat(file).file_type) {
+        FileType::Fifo => Err(libc::ESPIPE),
+        _ if length < 0 || !(libc::POSIX_FADV_NORMAL..=libc::POSIX_FADV_NOREUSE).contains(&advice) => {
+            Err(libc::EINVAL)
+        }
+        _ => Ok(()),
+    }
 }
 
 /// A hint.

@@ -1,9 +1,7 @@
-//! Path resolution, see path_resolution(7).
-//!
-//! Most paths have no symbolic link, so a call first takes its path as written. The disk refuses a path with a link,
-//! and only then is each component looked up.
+//! Paths, and the files of the image that they lead to. [`walk`] resolves them.
 
-use std::collections::VecDeque;
+mod walk;
+
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -11,11 +9,15 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use self::walk::components;
+pub(super) use self::walk::{Ending, Goal, resolve_all};
+use super::users::check_access;
 use super::{ask, into_stat, note_file, shared, tmpfs};
 use crate::linux::advice::Advice;
 use crate::linux::kernel::FileId;
 use crate::linux::kernel::image::Entry;
 use crate::linux::process::{self, with_files, with_kernel};
+use crate::linux::root::with_exact_times;
 use crate::linux::sys::calls::arguments::{Fd, Text};
 use crate::linux::sys::calls::errno;
 use crate::linux::sys::calls::waiting::holding;
@@ -26,7 +28,7 @@ use crate::linux::wire::{
 
 /// A path as the program wrote it, and the directory at which it begins.
 pub(crate) struct Path {
-    start: Vec<u8>,
+    start: Resolved,
     /// The directory of chroot(2).
     root: Vec<u8>,
     pub(super) text: Vec<u8>,
@@ -39,6 +41,9 @@ pub(crate) struct Resolved {
     /// In a function, only absolute paths reach the image. The working directory is the root, and they keep their own
     /// `etc` or `sys` there.
     is_absolute: bool,
+    pub(super) ending: Ending,
+    /// The last status, if this is a directory that was removed. The path may lead to another file.
+    pub(super) removed: Option<Stat>,
 }
 
 /// Whether a link in the last component is followed.
@@ -63,159 +68,84 @@ impl Path {
         if text.is_empty() {
             return Err(libc::ENOENT);
         }
-        if text.len() >= libc::PATH_MAX as usize || components(&text).any(|name| name.len() > NAME_BYTES_MAX)
-        {
+        if text.len() >= libc::PATH_MAX as usize {
             return Err(libc::ENAMETOOLONG);
         }
         let root = with_kernel(|kernel| kernel.process.root.clone());
-        let (start, is_removed) = with_kernel(|kernel| match directory {
-            _ if text[0] == b'/' => Ok((root.clone(), false)),
-            Fd::CWD => Ok((kernel.process.directory.clone(), kernel.process.is_directory_removed)),
-            _ => match kernel.node.files.named(directory.file_in(kernel)?) {
-                Ok(file) if file.stat.file_type == FileType::Directory => {
-                    Ok((file.path.clone(), file.is_removed_directory()))
-                }
-                _ => Err(libc::ENOTDIR),
-            },
-        })?;
-        if is_removed && components(&text).next() != Some(b"..") {
-            return Err(libc::ENOENT);
-        }
+        let mut start = match directory {
+            _ if text[0] == b'/' => Resolved::of_open_file(root.clone()),
+            Fd::CWD => with_kernel(|kernel| Resolved {
+                removed: kernel.process.removed_directory,
+                ..Resolved::of_open_file(kernel.process.directory.clone())
+            }),
+            _ => Resolved::of_directory(directory.file()?).ok_or(libc::ENOTDIR)?,
+        };
+        start.is_absolute = text[0] == b'/' || personality().sees_machine;
         Ok(Self { start, root, text: super::sdk::redirect(text) })
     }
 
     /// The path of a file that was found before, whatever the root of the process is.
     pub(crate) fn of_resolved(path: &Resolved) -> Self {
-        Self { start: Vec::new(), root: Vec::new(), text: path.absolute() }
+        let start = Resolved { is_absolute: true, ..Resolved::of_open_file(Vec::new()) };
+        Self { start, root: Vec::new(), text: path.absolute() }
     }
 
     /// The absolute path without `.` and `..`, as if it had no link.
     pub(super) fn normalized(&self) -> Vec<u8> {
         let mut names = Vec::new();
-        for name in components(&self.start).chain(components(&self.text)) {
-            if name == b".." {
-                names.pop();
-            } else {
-                names.push(name);
+        for name in components(&self.start.path).chain(components(&self.text)) {
+            match name {
+                b"." => {}
+                b".." => drop(names.pop()),
+                _ => names.push(name),
             }
         }
         [b"/", &names.join(&b'/')[..]].concat()
     }
 
-    /// Calls `call` with the resolved path, perhaps twice. If it meets a link that it should follow, it must fail with
-    /// `ELOOP`.
+    /// [`resolve_all`] for a call with one path.
     pub(super) fn resolve<T>(
         &self,
-        follow: Follow,
+        goal: Goal,
         mut call: impl FnMut(&Resolved) -> Result<T, Errno>,
     ) -> Result<T, Errno> {
-        resolve_all([(self, follow)], |[path]| call(path))
+        resolve_all([(self, goal)], |[path]| call(path))
     }
 
     /// The status of the file, and its resolved path.
     pub(crate) fn stat(&self, follow: Follow) -> Result<(Stat, Resolved), Errno> {
-        let follow = if self.names_directory() { Follow::Yes } else { follow };
-        self.resolve(follow, |path| {
-            let (stat, path) = path.lstat()?;
-            match stat.file_type {
-                FileType::Symlink if follow == Follow::Yes => {
-                    path.stat_of_descriptor().map(|stat| (stat, path))
-                }
-                FileType::Directory => Ok((stat, path)),
-                _ if self.names_directory() => Err(libc::ENOTDIR),
-                _ => Ok((stat, path)),
+        self.resolve(Goal::File(follow), |path| {
+            let (stat, found) = path.lstat()?;
+            path.check_ending(stat)?;
+            if stat.file_type == FileType::Symlink && follow == Follow::Yes {
+                return found.stat_of_descriptor().map(|stat| (stat, found));
             }
+            Ok((stat, found))
         })
     }
-
-    pub(super) fn names_directory(&self) -> bool {
-        self.text.ends_with(b"/") || self.text.ends_with(b"/.")
-    }
-
-    fn begin(&self) -> Resolved {
-        Resolved { path: self.start.clone(), is_absolute: self.text[0] == b'/' || personality().sees_machine }
-    }
-
-    /// The path on the disk if it has no link. `None` if it needs a walk in any case.
-    fn as_written(&self) -> Option<Resolved> {
-        let mut path = self.begin();
-        for name in components(&self.text) {
-            if name == b".." {
-                return None;
-            }
-            path.push(name);
-        }
-        (!path.is_in_image()).then_some(path)
-    }
-
-    fn walk(&self, follow: Follow) -> Result<Resolved, Errno> {
-        let mut path = self.begin();
-        let mut names: VecDeque<Vec<u8>> = components(&self.text).map(<[u8]>::to_vec).collect();
-        let mut links = 0;
-        let mut last_link = None;
-        while let Some(name) = names.pop_front() {
-            if name == b".." {
-                if path.path != self.root {
-                    path.pop();
-                }
-                continue;
-            }
-            path.push(&name);
-            let is_last = names.is_empty();
-            if is_last && follow == Follow::No {
-                break;
-            }
-            if !is_last && path.is_above_share() {
-                continue;
-            }
-            let found = path.lstat().map(|(stat, _)| stat.file_type);
-            if let (Err(libc::ENOENT), Some(link)) = (found, &last_link) {
-                warn_if_hidden(link);
-            }
-            match found {
-                Ok(FileType::Symlink) if !is_last || path.descriptor().is_none() => {
-                    links += 1;
-                    if links > LINKS_MAX {
-                        return Err(libc::ELOOP);
-                    }
-                    let text = path.read_link()?;
-                    let target = with_kernel(|kernel| kernel.target_of_removed(&path.path)).unwrap_or(text);
-                    last_link = Some(path.clone());
-                    path.pop();
-                    if target.starts_with(b"/") {
-                        path = Resolved { path: self.root.clone(), is_absolute: true };
-                    }
-                    components(&target).rev().for_each(|name| names.push_front(name.to_vec()));
-                }
-                Ok(FileType::Directory) => {}
-                Ok(_) | Err(libc::ENOENT) if is_last => {}
-                Ok(_) => return Err(libc::ENOTDIR),
-                Err(errno) => return Err(errno),
-            }
-        }
-        Ok(path)
-    }
-}
-
-/// Like [`Path::resolve`], for a call with several paths.
-pub(super) fn resolve_all<T, const N: usize>(
-    paths: [(&Path, Follow); N],
-    mut call: impl FnMut(&[Resolved; N]) -> Result<T, Errno>,
-) -> Result<T, Errno> {
-    let array = |all: Vec<Resolved>| <[Resolved; N]>::try_from(all).map_err(|_| libc::EIO);
-    if let Some(written) = paths.iter().map(|(path, _)| path.as_written()).collect() {
-        match call(&array(written)?) {
-            Err(libc::ENOTDIR | libc::ELOOP) => {}
-            result => return result,
-        }
-    }
-    call(&array(paths.iter().map(|(path, follow)| path.walk(*follow)).collect::<Result<_, _>>()?)?)
 }
 
 impl Resolved {
     /// The path that an open file remembers.
     pub(crate) fn of_open_file(path: Vec<u8>) -> Self {
-        Self { path, is_absolute: false }
+        Self { path, is_absolute: false, ending: Ending::Name, removed: None }
+    }
+
+    /// `None` if the open file is no directory.
+    pub(super) fn of_directory(file: FileId) -> Option<Self> {
+        let name =
+            with_files(|files| files.name(file)).filter(|it| it.stat.file_type == FileType::Directory)?;
+        Some(Self { removed: name.is_removed.then_some(name.stat), ..Self::of_open_file(name.path) })
+    }
+
+    /// Checks that a file with this status can be meant by the way in which the path ends.
+    pub(super) fn check_ending(&self, stat: Stat) -> Result<(), Errno> {
+        match self.ending {
+            Ending::Name => Ok(()),
+            _ if stat.file_type != FileType::Directory => Err(libc::ENOTDIR),
+            Ending::Dot => check_access(stat, libc::X_OK).inspect_err(|_| super::note_correction()),
+            _ => Ok(()),
+        }
     }
 
     /// The path for a request that changes the disk.
@@ -245,18 +175,21 @@ impl Resolved {
         let path = self.absolute();
         tmpfs::check_search(&path)?;
         if let Some(entry) = super::sdk::entry(&path) {
-            return Ok((entry?, Self { path, is_absolute: true }));
+            return Ok((entry?, Self { path, is_absolute: true, ..*self }));
         }
         let entry = with_kernel(|kernel| kernel.image_entry(&path)).ok_or(libc::ENOENT)?;
         let entry = match entry {
             Entry::Machine(on_machine) if personality().sees_machine => shared_entry(on_machine, &path)?,
             entry => entry,
         };
-        Ok((entry, Self { path, is_absolute: true }))
+        Ok((entry, Self { path, is_absolute: true, ..*self }))
     }
 
     /// The status without following a link, and the path at which the file was found.
     pub(super) fn lstat(&self) -> Result<(Stat, Self), Errno> {
+        if let Some(stat) = self.removed {
+            return Ok((stat, self.clone()));
+        }
         match self.on_disk().and_then(|path| ask(DiskRequest::Stat { path })).and_then(into_stat) {
             Ok(mut stat) => {
                 // On a disk without socket files, a regular file is used instead.
@@ -296,7 +229,7 @@ impl Resolved {
 
     /// The open file that this path in `/proc` names.
     pub(super) fn descriptor(&self) -> Option<FileId> {
-        match self.is_in_image().then(|| self.image_entry())? {
+        match self.path.starts_with(b"/proc/").then(|| self.image_entry())? {
             Ok((Entry::Descriptor(file), _)) => Some(file),
             _ => None,
         }
@@ -327,6 +260,7 @@ impl Resolved {
     }
 
     pub(super) fn pop(&mut self) {
+        self.removed = None;
         if self.is_in_image() && with_kernel(|kernel| kernel.node.is_mount(&self.path[1..])) {
             self.path.remove(0);
         }
@@ -344,7 +278,18 @@ pub(super) fn stat_of_entry(entry: &Entry, path: &[u8]) -> Result<Stat, Errno> {
         Entry::Directory(_) => (FileType::Directory, 0o555, 0),
         Entry::File(bytes) => (FileType::Regular, 0o444, bytes.len() as u64),
         Entry::Device(_) => (FileType::Device, 0o666, 0),
-        Entry::Symlink(_) | Entry::Descriptor(_) => (FileType::Symlink, 0o777, 0),
+        Entry::Symlink(_) => (FileType::Symlink, 0o777, 0),
+        // The mode shows the access that the descriptor has.
+        Entry::Descriptor(file) => {
+            let mode = match with_files(|files| files.status_flags(*file)) & (libc::O_ACCMODE | libc::O_PATH)
+            {
+                libc::O_RDONLY => 0o500,
+                libc::O_WRONLY => 0o300,
+                libc::O_RDWR => 0o700,
+                _ => 0,
+            };
+            (FileType::Symlink, mode, 0)
+        }
         Entry::Shared(_, stat) => return Ok(*stat),
         Entry::Memory(memory) => return shared::stat(memory),
         Entry::Machine(path) => match fs::metadata(path).map_err(errno)? {
@@ -357,8 +302,17 @@ pub(super) fn stat_of_entry(entry: &Entry, path: &[u8]) -> Result<Stat, Errno> {
         Some(b"dev" | b"proc" | b"sys") => Mount::Kernel,
         _ => Mount::Disk,
     };
-    let stat =
-        Stat { mount, file_type, inode: inode_by_name(path), length, mode, links: 1, ..Stat::default() };
+    let device = if let Entry::Device(device) = entry { device.number() } else { 0 };
+    let stat = Stat {
+        mount,
+        file_type,
+        inode: inode_by_name(path),
+        length,
+        device,
+        mode,
+        links: 1,
+        ..Stat::default()
+    };
     Ok(with_kernel(|kernel| kernel.with_permissions(path, stat)))
 }
 
@@ -382,6 +336,12 @@ fn shared_entry(on_machine: PathBuf, path: &[u8]) -> Result<Entry, Errno> {
     let inode = inode_by_name(path);
     let owner = with_kernel(|kernel| kernel.node.identity.root_owns_shares).then_some(Owner::ROOT);
     let stat = Stat { file_type, inode, length, mode, links: 1, modified, owner, ..Stat::default() };
+    let stat = match with_exact_times(stat, &found) {
+        _ if SYSTEM.iter().any(|directory| on_machine.starts_with(directory)) => stat,
+        // Other processes change the directories of the machine.
+        exact if found.is_dir() => Stat { created: exact.created, ..stat },
+        exact => exact,
+    };
     Ok(Entry::Shared(on_machine, stat))
 }
 
@@ -425,21 +385,20 @@ pub(super) fn names_of_entry(entry: Entry, path: &[u8]) -> Result<Vec<Vec<u8>>, 
 
 /// The target of a link in `/proc/self/fd`.
 fn describe(file: FileId) -> Result<Vec<u8>, Errno> {
-    let suffix: &[u8] = if super::contents::stat(file)?.links == 0 { b" (deleted)" } else { b"" };
-    Ok(with_files(|files| match (files.stat(file), files.named(file)) {
-        (_, Ok(named)) => [&Resolved::of_open_file(named.path.clone()).absolute(), suffix].concat(),
-        (Stat { file_type: FileType::Socket, inode, .. }, _) => format!("socket:[{inode}]").into(),
-        (Stat { file_type: FileType::Fifo, inode, .. }, _) => format!("pipe:[{inode}]").into(),
+    let stat = super::contents::stat(file)?;
+    Ok(match (with_files(|files| files.name(file)), stat.file_type) {
+        (Some(name), _) => {
+            let suffix: &[u8] = if name.is_removed || stat.links == 0 { b" (deleted)" } else { b"" };
+            [&Resolved::of_open_file(name.path).absolute(), suffix].concat()
+        }
+        (None, FileType::Socket) => format!("socket:[{}]", stat.inode).into(),
+        (None, FileType::Fifo) => format!("pipe:[{}]", stat.inode).into(),
+        (None, FileType::Device) => b"/dev/null".into(),
         _ => b"anon_inode:[file]".into(),
-    }))
-}
-
-fn components(path: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
-    path.split(|byte| *byte == b'/').filter(|name| !matches!(*name, b"" | b"."))
+    })
 }
 
 /// On Debian, most programs try one of these links, and none needs it.
 const OPTIONAL_LINKS: [&str; 2] = ["locale.alias", "sitecustomize.py"];
-/// `NAME_MAX` and `MAXSYMLINKS` of Linux.
-const NAME_BYTES_MAX: usize = 255;
-const LINKS_MAX: u32 = 40;
+/// Installed files have the same modification time on each machine, and other change and birth times.
+const SYSTEM: [&str; 6] = ["/bin", "/etc", "/lib", "/lib64", "/sbin", "/usr"];
