@@ -41,6 +41,11 @@ impl Case {
         Self { kept: self.kept & !self.bits().nth(index).unwrap(), ..self }
     }
 
+    /// The case with the steps that both have.
+    pub(super) fn common(self, other: Self) -> Self {
+        Self { kept: self.kept & other.kept, ..self }
+    }
+
     pub(super) fn len(self) -> usize {
         self.bits().count()
     }

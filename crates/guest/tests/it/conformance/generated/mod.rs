@@ -11,6 +11,7 @@
 
 mod case;
 mod known;
+mod paths;
 mod search;
 mod tests;
 

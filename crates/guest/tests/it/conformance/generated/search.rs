@@ -61,20 +61,27 @@ impl<G: Generator> Search<G> {
     /// from the timing of Linux, and has no report.
     fn confirm(batch: &[Case], difference: &Difference) -> Option<String> {
         let last = *batch.last().unwrap();
-        let reproduce = |cases: &[Case]| {
-            let found = Self::differences(cases).pop().unwrap();
-            found.filter(|it| it.step == difference.step && Self::known(it).is_none())
+        // Keeps the differences that are new, and at the same step.
+        let reproduce = |cases: &[Case]| -> Vec<Option<Difference>> {
+            let is_same = |it: &Difference| it.step == difference.step && Self::known(it).is_none();
+            Self::differences(cases).into_iter().map(|found| found.filter(is_same)).collect()
         };
-        let mut case = last.prefix(difference.before.len() + 1);
-        let Some(mut smallest) = reproduce(&[case]) else {
+        let alone = |case: Case| Some((case, reproduce(&[case]).pop()??));
+        let Some((mut case, mut smallest)) = alone(last.prefix(difference.before.len() + 1)) else {
             let title = format!("seed {}, only after the seeds from {}", last.seed, batch[0].seed);
-            return reproduce(batch).map(|it| report(&title, &it));
+            return reproduce(batch).pop()?.map(|it| report(&title, &it));
         };
-        for index in (0..case.len().min(smallest.before.len())).rev() {
-            if let Some(smaller) = (index < case.len()).then(|| reproduce(&[case.without(index)])).flatten() {
-                case = case.without(index);
-                smallest = smaller;
-            }
+        // A process costs more than a sequence, so one batch tries the removal of each step.
+        while case.len() > 1 {
+            let candidates: Vec<_> = (0..case.len()).map(|index| case.without(index)).collect();
+            let found = candidates.iter().zip(reproduce(&candidates));
+            let found: Vec<_> = found.filter_map(|(case, found)| Some((*case, found?))).collect();
+            // Most steps that can go alone can also go together.
+            let together = |count: usize| found[..count].iter().fold(case, |all, (it, _)| all.common(*it));
+            let counts = std::iter::successors(Some(found.len()), |count| Some(count / 2));
+            let mut larger = counts.take_while(|count| *count > 1).map(together).filter(|it| it.len() > 0);
+            let Some(smaller) = larger.find_map(alone).or_else(|| found.first().cloned()) else { break };
+            (case, smallest) = smaller;
         }
         Some(report(&format!("seed {}", case.seed), &smallest))
     }
