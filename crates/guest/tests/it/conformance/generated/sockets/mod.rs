@@ -95,16 +95,6 @@ pub(super) fn connects_after_early_shutdown(difference: &Difference) -> bool {
         && of_client.any(|(step, _)| step.contains("Connect"))
 }
 
-/// Whether a reset has come before the other kernel could take the bytes or the FIN that precede it.
-pub(super) fn loses_input_at_reset(difference: &Difference) -> bool {
-    // The loss of a FIN shows only in a later error number, or in a later read.
-    let steps = difference.before.iter().map(|(step, result)| (step, result));
-    steps.chain([(&difference.step, &difference.linux)]).any(|(step, result)| {
-        let is_accept = step.starts_with("TcpConnect") && step.ends_with("Server");
-        (is_accept || step.starts_with("TcpWriteAndClose")) && result.contains("ERR")
-    })
-}
-
 fn perform(steps: &[Step], place: Place, results: &Results) {
     script::perform(steps, place, results.case, &mut |step, text| results.record(step, text));
 }
