@@ -5,6 +5,7 @@ use samestep_guest_sites::patch;
 
 mod link;
 mod root;
+mod voidstar;
 
 // In the program's process, from the bottom up: the threads that share the kernel, and all unsafe code.
 mod process;

@@ -116,11 +116,14 @@ fn any_size_of_the_map_works_or_is_an_error() {
     for map_bytes in [0, 1, 65_537, usize::MAX / 2, usize::MAX - 70_000, usize::MAX] {
         with_guard(|dir, guard| {
             let options = WriteOptions { map_bytes };
-            if let Ok(mut writer) = EpochWriter::create(dir, 0, Layout::default(), options, guard) {
-                writer.append(["event"]).unwrap();
-                let outcome = writer.append([vec![0; 200_000]]);
-                assert!(matches!(outcome, Ok(()) | Err(WriteError::MapFull { .. })), "{outcome:?}");
-                sound_file(dir);
+            match EpochWriter::create(dir, 0, Layout::default(), options, guard) {
+                Ok(mut writer) => {
+                    writer.append(["event"]).unwrap();
+                    let outcome = writer.append([vec![0; 200_000]]);
+                    assert!(matches!(outcome, Ok(()) | Err(WriteError::MapFull { .. })), "{outcome:?}");
+                    sound_file(dir);
+                }
+                Err(error) => assert!(map_bytes >= usize::MAX / 2, "{map_bytes}: {error}"),
             }
         });
     }

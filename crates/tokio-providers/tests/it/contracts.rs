@@ -64,9 +64,8 @@ fn the_network_keeps_the_contract() {
 #[test]
 #[cfg(target_os = "linux")]
 fn the_network_keeps_the_contract_of_linux() {
-    if samestep_test_support::dual_stack().inspect_err(samestep_test_support::skip).is_ok() {
-        contract::check(&Fresh, &contract::network::linux_cases());
-    }
+    samestep_test_support::require!(samestep_test_support::dual_stack());
+    contract::check(&Fresh, &contract::network::linux_cases());
 }
 
 #[test]

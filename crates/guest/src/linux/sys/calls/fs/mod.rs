@@ -17,7 +17,7 @@ pub(super) mod shared;
 pub(super) mod sync;
 mod tmpfs;
 pub(super) mod users;
-mod voidstar;
+mod walk;
 pub(super) mod watch;
 
 use std::os::unix::ffi::OsStrExt;

@@ -8,12 +8,12 @@ use std::time::Duration;
 use samestep_provider_traits::simulator::MESSAGE_BYTES_MAX;
 
 use super::shared::create_memory_file;
-use super::voidstar;
 use crate::linux::kernel::Device;
 use crate::linux::kernel::image::Entry;
 use crate::linux::process::{self, with_kernel};
 use crate::linux::sys::calls::arguments::{Ptr, Text};
 use crate::linux::sys::calls::errno;
+use crate::linux::voidstar::{self, MESSAGE_CALL, RANDOM_CALL, STOP_FAULTS_CALL};
 use crate::linux::wire::{Errno, Report, SdkReport, Stream, inode_by_name};
 
 /// Answers a call, if it is a private one.
@@ -79,8 +79,3 @@ pub(crate) fn is_present() -> bool {
 pub(super) const DIRECTORY: &[u8] = b"/dev/samestep";
 const NAMES: [&str; 4] = ["history.jsonl", "libvoidstar.so", "sdk.jsonl", "stop-faults"];
 pub(super) const LIBRARY: &[u8] = b"/dev/samestep/libvoidstar.so";
-
-// Linux has no calls near these numbers.
-pub(super) const MESSAGE_CALL: i64 = 0x5_A000;
-pub(super) const RANDOM_CALL: i64 = 0x5_A001;
-pub(super) const STOP_FAULTS_CALL: i64 = 0x5_A002;

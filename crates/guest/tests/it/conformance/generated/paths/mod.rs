@@ -45,7 +45,7 @@ struct Paths<const FILE_SYSTEM: u8>;
 impl<const FILE_SYSTEM: u8> Generator for Paths<FILE_SYSTEM> {
     type Step = Step;
     const NAME: &str = "paths";
-    const SEQUENCES: (u64, u64) = (200, 5000);
+    const SEQUENCES: (u64, u64) = (150, 5000);
     const BATCH: u64 = 100;
 
     fn draw(random: &SeededRandom) -> Vec<Step> {

@@ -2,12 +2,15 @@
 //!
 //! On Linux, the calls reach only this program's sockets: it holds each of its ports until the sequence ends.
 
+// The tests of another package include this file by its path.
+#[path = "raw.rs"]
+mod raw;
+
 use std::fmt::{Debug, Write};
 use std::mem::MaybeUninit;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
@@ -165,7 +168,7 @@ pub(crate) fn perform(steps: &[Step], place: Place, index: usize, record: &mut d
     for (number, &Step(_, side, call)) in steps.iter().enumerate() {
         clock.settle();
         let result = ends.iter_mut().find(|end| end.side == side).map(|end| end.call(call, number));
-        let signal = if HAS_SIGPIPE.swap(false, Ordering::Relaxed) { " SIGPIPE" } else { "" };
+        let signal = if raw::take_sigpipe() { " SIGPIPE" } else { "" };
         clock.settle();
         for end in &mut ends {
             let result = result.as_ref().filter(|_| end.side == side).map(|it| format!("{it}{signal}, "));
@@ -190,11 +193,7 @@ enum Clock {
 impl Clock {
     fn new(place: Place, index: usize) -> Self {
         static START: LazyLock<Instant> = LazyLock::new(|| {
-            extern "C" fn note(_: i32) {
-                HAS_SIGPIPE.store(true, Ordering::Relaxed);
-            }
-            // SAFETY: the handler only stores a flag.
-            unsafe { libc::signal(libc::SIGPIPE, note as extern "C" fn(i32) as libc::sighandler_t) };
+            raw::catch_sigpipe();
             Instant::now()
         });
         let start = *START + SLOT * u32::try_from(1 + index * (2 * STEPS_MAX + 2)).unwrap();
@@ -450,7 +449,6 @@ fn show(result: Result<impl Debug, Errno>) -> String {
     }
 }
 
-static HAS_SIGPIPE: AtomicBool = AtomicBool::new(false);
 static HAS_IPV6: LazyLock<bool> = LazyLock::new(|| TcpListener::bind("[::1]:0").is_ok());
 const CONDITIONS: PollFlags = PollFlags::IN
     .union(PollFlags::OUT)

@@ -1,6 +1,4 @@
-//! Paths, and the files of the image that they lead to. [`walk`] resolves them.
-
-mod walk;
+//! Paths, and the files of the image that they lead to. [`super::walk`] resolves them.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -9,9 +7,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use self::walk::components;
-pub(super) use self::walk::{Ending, Goal, resolve_all};
 use super::users::check_access;
+use super::walk::components;
+pub(super) use super::walk::{Ending, Goal, resolve_all};
 use super::{ask, into_stat, note_file, shared, tmpfs};
 use crate::linux::advice::Advice;
 use crate::linux::kernel::FileId;
@@ -28,9 +26,9 @@ use crate::linux::wire::{
 
 /// A path as the program wrote it, and the directory at which it begins.
 pub(crate) struct Path {
-    start: Resolved,
+    pub(super) start: Resolved,
     /// The directory of chroot(2).
-    root: Vec<u8>,
+    pub(super) root: Vec<u8>,
     pub(super) text: Vec<u8>,
 }
 
@@ -40,7 +38,7 @@ pub(crate) struct Resolved {
     pub(crate) path: Vec<u8>,
     /// In a function, only absolute paths reach the image. The working directory is the root, and they keep their own
     /// `etc` or `sys` there.
-    is_absolute: bool,
+    pub(super) is_absolute: bool,
     pub(super) ending: Ending,
     /// The last status, if this is a directory that was removed. The path may lead to another file.
     pub(super) removed: Option<Stat>,
@@ -242,7 +240,7 @@ impl Resolved {
 
     /// Whether the machine's files begin somewhere below this path. It is then a directory, whatever the disk has. A
     /// root directory may have a link there.
-    fn is_above_share(&self) -> bool {
+    pub(super) fn is_above_share(&self) -> bool {
         personality().sees_machine
             && with_kernel(|kernel| {
                 kernel.node.root.is_none() && kernel.node.shares_below(&self.absolute()).next().is_some()
@@ -346,7 +344,7 @@ fn shared_entry(on_machine: PathBuf, path: &[u8]) -> Result<Entry, Errno> {
 }
 
 /// Warns if `link` is the machine's, and leads to a file there that the node does not see.
-fn warn_if_hidden(link: &Resolved) {
+pub(super) fn warn_if_hidden(link: &Resolved) {
     let is_shared = |path: &[u8]| with_kernel(|kernel| kernel.node.is_shared(path));
     let on_machine = std::path::Path::new(OsStr::from_bytes(&link.path));
     if is_shared(&link.path)

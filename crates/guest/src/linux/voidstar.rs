@@ -2,8 +2,6 @@
 //!
 //! It needs no library and has no relocation, so each dynamic linker can load it.
 
-use super::sdk::{MESSAGE_CALL, RANDOM_CALL, STOP_FAULTS_CALL};
-
 pub(super) fn build() -> Vec<u8> {
     let mut file = vec![0; usize::from(HEADER_BYTES + SEGMENT_COUNT * SEGMENT_BYTES)];
     let main = [LOAD_FIRST_ARGUMENT, &call(STOP_FAULTS_CALL), PASS_RESULT, &call(libc::SYS_exit_group)];
@@ -117,3 +115,8 @@ const DT_SYMTAB: u64 = 6;
 const DT_STRSZ: u64 = 10;
 const DT_SYMENT: u64 = 11;
 const DT_SONAME: u64 = 14;
+
+// Linux has no calls near these numbers.
+pub(super) const MESSAGE_CALL: i64 = 0x5_A000;
+pub(super) const RANDOM_CALL: i64 = 0x5_A001;
+pub(super) const STOP_FAULTS_CALL: i64 = 0x5_A002;

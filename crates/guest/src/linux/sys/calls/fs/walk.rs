@@ -10,10 +10,10 @@
 
 use std::collections::VecDeque;
 
-use super::{Follow, Path, Resolved, warn_if_hidden};
+use super::note_correction;
+use super::path::{Follow, Path, Resolved, warn_if_hidden};
+use super::users::{check_access, searching};
 use crate::linux::process::with_kernel;
-use crate::linux::sys::calls::fs::note_correction;
-use crate::linux::sys::calls::fs::users::{check_access, searching};
 use crate::linux::wire::{Errno, FileType, Stat};
 
 /// The thing that a call wants from its path.
