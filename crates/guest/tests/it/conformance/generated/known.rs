@@ -94,6 +94,22 @@ pub(super) const KNOWN: &[Known] = &[
         reason: "On ext4, the position at the end of a directory is too large for a read.",
         applies: |it| paths::has_done(it, &["List"]) && it.linux == "EINVAL" && it.node == "EISDIR",
     },
+    Known {
+        generator: "paths",
+        reason: "A rename is wrong in the end of a path and in a second way, and a node reports the first.",
+        applies: |it| {
+            it.step.starts_with("Rename")
+                && (it.linux == "EINVAL" && it.node == "ENOTDIR" && it.step.contains("/\"")
+                    || it.linux == "EACCES" && ["EBUSY", "EEXIST"].contains(&&*it.node))
+        },
+    },
+    Known {
+        generator: "paths",
+        reason: "Linux gives a link in `/proc/self/fd` the size 64, whatever its text is. On a node, it has the size 0.",
+        applies: |it| {
+            it.linux.starts_with("Symlink") && it.linux.contains("size=64") && it.node.contains("size=0")
+        },
+    },
     // Paths and descriptors: limits that guest's README lists.
     Known {
         generator: "paths",
