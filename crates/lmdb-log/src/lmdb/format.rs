@@ -131,23 +131,24 @@ impl TreeRecord {
         self.flags & INTEGER_KEYS != 0
     }
 
+    /// Whether the numbers of entries and pages are exact. In a table with duplicates, LMDB does not rely on them. Its
+    /// number of entries drifts after deletions, and its versions differ in whether they count the pages of the values.
+    pub(crate) fn has_exact_counts(&self) -> bool {
+        self.flags & DUPLICATES == 0
+    }
+
     /// Fails if no writer of this format could have written the record.
     pub(crate) fn check(&self, last_page: u64) -> Result<(), PageProblem> {
         let pages = [self.branch_pages, self.leaf_pages, self.overflow_pages];
-        let is_sane = match self.root {
-            Some(root) => {
-                (2..=last_page).contains(&root)
-                    && (1..=DEPTH_MAX).contains(&self.depth)
-                    && self.entries > 0
-                    && self.leaf_pages > 0
-            }
-            None => self.depth == 0 && self.entries == 0 && pages == [0; 3],
+        let (has_shape, has_counts) = match self.root {
+            Some(root) => (
+                (2..=last_page).contains(&root) && (1..=DEPTH_MAX).contains(&self.depth),
+                self.entries > 0 && self.leaf_pages > 0,
+            ),
+            None => (self.depth == 0, self.entries == 0 && pages == [0; 3]),
         };
-        if is_sane && pages.iter().all(|count| *count <= last_page) {
-            Ok(())
-        } else {
-            Err(PageProblem::Record)
-        }
+        let has_counts = has_counts && pages.iter().all(|count| *count <= last_page);
+        if has_shape && (has_counts || !self.has_exact_counts()) { Ok(()) } else { Err(PageProblem::Record) }
     }
 }
 

@@ -177,7 +177,9 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
         }
         let record = &tree.record;
         let counts = [found.branch_pages, found.leaf_pages, found.overflow_pages];
-        let problem = if found.entries != record.entries {
+        let problem = if !record.has_exact_counts() {
+            None
+        } else if found.entries != record.entries {
             Some(PageProblem::Entries { found: found.entries, expected: record.entries })
         } else if counts != [record.branch_pages, record.leaf_pages, record.overflow_pages] {
             Some(PageProblem::Counts)

@@ -318,7 +318,7 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
     /// After a complete walk, checks the number of entries against the tree's record.
     fn check_count(&self) -> Result<(), ReadError> {
         match self.count {
-            Some(found) if found != self.tree.entries => {
+            Some(found) if found != self.tree.entries && self.tree.has_exact_counts() => {
                 let problem = PageProblem::Entries { found, expected: self.tree.entries };
                 Err(self.corrupt(self.tree.root.unwrap_or(0), problem))
             }

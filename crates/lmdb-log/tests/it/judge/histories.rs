@@ -36,6 +36,32 @@ fn the_check_accepts_each_file_that_lmdb_writes() {
     }
 }
 
+/// After deletions with a cursor, and with newer versions of LMDB, a table with duplicates has other counts than its pages.
+#[test]
+fn only_a_table_with_duplicates_may_have_inexact_counts() {
+    for flags in [DatabaseFlags::DUP_SORT, DatabaseFlags::empty()] {
+        let dir = scratch();
+        let env = open(dir.path(), EnvFlags::empty()).unwrap();
+        let mut transaction = env.write_txn().unwrap();
+        let mut options = env.database_options().types::<Bytes, Bytes>();
+        let table = options.name("counts").flags(flags).create(&mut transaction).unwrap();
+        table.put(&mut transaction, b"key", b"value").unwrap();
+        transaction.commit().unwrap();
+        drop(env);
+        let path = dir.path().join("data.mdb");
+        let sound = std::fs::read(&path).unwrap();
+        let record = sound.windows(6).rposition(|name| name == b"counts").unwrap() + 6;
+        // The numbers of branch pages, leaf pages and entries.
+        for offset in [8, 16, 32] {
+            let mut bytes = sound.clone();
+            bytes[record + offset] += 1;
+            std::fs::write(&path, bytes).unwrap();
+            let damages = structure::check(&DataFile::open(&path).unwrap()).unwrap().damages;
+            assert_eq!(damages.is_empty(), flags == DatabaseFlags::DUP_SORT, "{offset}: {damages:?}");
+        }
+    }
+}
+
 /// Checks the file at `path`, and compares its tables of single values with those that LMDB reads from `env`.
 fn compare(env: &Env<WithoutTls>, path: &Path, case: &str) {
     let file = DataFile::open(path).unwrap_or_else(|error| panic!("{case}: {error}"));
