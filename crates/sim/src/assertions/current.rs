@@ -60,9 +60,13 @@ pub(crate) fn with_world_choices<R>(f: impl FnOnce(&mut Choices) -> R) -> Result
 
 /// Fails the run of the current world, if there is one and the failure is not known. Returns the time and the node of the failure.
 pub(crate) fn fail_world(name: &str, message: &str) -> (Option<SimTime>, Option<NodeId>) {
+    let failure = Failure::Check { name: name.to_owned(), message: message.to_owned() };
+    // Without a scope, the caller is a test that steps its worlds by hand.
+    if current().is_none() && SCOPES.try_with(|scopes| scopes.borrow().is_empty()).unwrap_or(false) {
+        registry::each(|core| core.add_unseen(failure.clone()));
+    }
     let result = current().and_then(|world| {
         try_enter(world, |core| {
-            let failure = Failure::Check { name: name.to_owned(), message: message.to_owned() };
             if !core.diagnostics.known.excuse(&failure.clone().into()) {
                 core.fail(failure);
             }

@@ -1,8 +1,8 @@
 //! Checks within the program: conditions that must always hold, and events that should happen in some run.
 //!
 //! The macros do not panic. A check that fails is recorded, ends its run before simulated time advances, and fails the
-//! test. In a world that is stepped by hand, the [drop of the world](crate::SimWorld#failures) fails the test. Outside of
-//! any world, a failure is only counted. The names are those of Antithesis and of moonpool-sim and its later versions.
+//! test. In a world that is stepped by hand, the [drop of the world](crate::SimWorld#failures) fails the test. If the thread
+//! has no world, a failure is only counted. The names are those of Antithesis and of moonpool-sim and its later versions.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::assertions::{current, features};
 /// `always_assert!(name, condition, "message {}", ..)`: the condition must hold each time that this line is reached.
 ///
 /// If the condition does not hold, the test fails, and the run ends before simulated time advances. The macro does not
-/// panic. The message is formatted only for failures. Outside of a simulated world, a failure is only counted.
+/// panic. The message is formatted only for failures. If the thread has no simulated world, a failure is only counted.
 ///
 /// ```
 /// let (acked, stored) = (3, 3);

@@ -181,10 +181,14 @@ impl FaultContext {
     }
 
     /// Takes a member down, and boots it again when the time `away` has passed.
-    pub async fn reboot(&self, name: &str, how: Down, away: Duration) {
-        self.kill(name, how).await;
-        self.sleep(away).await;
-        self.boot(name);
+    #[track_caller]
+    pub fn reboot(&self, name: &str, how: Down, away: Duration) -> impl Future<Output = ()> {
+        let sleep = self.sleep(away);
+        async move {
+            self.kill(name, how).await;
+            sleep.await;
+            self.boot(name);
+        }
     }
 
     /// Pauses a member: its tasks do not run until [`Self::resume`] is called.

@@ -94,9 +94,13 @@ pub use crate::world::weak_world::WeakSimWorld;
 /// - [`Self::panics`] sees the panics, and awaiting a task sees its own.
 /// - [`validate_assertion_contracts`](crate::validate_assertion_contracts) and the other functions for the results of
 ///   checks see the false checks.
-#[derive(Clone)]
+///
+/// An unfinished task that holds a handle keeps its world alive. So while a task is unfinished, dropping the handle that
+/// has created the world panics too. A false check outside of a task counts for each world of its thread.
 pub struct SimWorld {
     pub(crate) shared: Rc<Shared>,
+    /// Whether this handle has created the world.
+    is_first: bool,
 }
 
 /// The state shared by all handles to a world.
@@ -187,7 +191,7 @@ impl SimWorld {
             is_judging: Cell::new(false),
         });
         registry::add(Rc::clone(&shared));
-        Self { shared }
+        Self { shared, is_first: true }
     }
 
     /// Adds a node, which is up. The name and the address must be unique in the world.
@@ -485,6 +489,11 @@ impl WorldState {
         self.panics.push(panic);
     }
 
+    /// Notes a failure that only the drop of the world reports.
+    pub(crate) fn add_unseen(&self, failure: Failure) {
+        self.unseen.borrow_mut().push(failure);
+    }
+
     /// Notes that the test has asked for the failures that `is_seen` accepts.
     pub(crate) fn mark_seen(&self, is_seen: impl Fn(&Failure) -> bool) {
         self.unseen.borrow_mut().retain(|failure| !is_seen(failure));
@@ -513,19 +522,31 @@ impl Default for SimWorld {
     }
 }
 
+impl Clone for SimWorld {
+    fn clone(&self) -> Self {
+        Self { shared: Rc::clone(&self.shared), is_first: false }
+    }
+}
+
 impl Drop for SimWorld {
     fn drop(&mut self) {
         // The registry holds one reference, and this handle the other. Code that runs inside the world holds a third.
-        if Rc::strong_count(&self.shared) == 2 && registry::with(self.shared.id, |_| ()).is_some() {
+        let is_last = Rc::strong_count(&self.shared) == 2 && registry::with(self.shared.id, |_| ()).is_some();
+        if is_last {
             self.shared.end();
-            let unseen = self.shared.core.borrow().unseen.take();
-            if let Some(failure) = unseen.first().filter(|_| !std::thread::panicking()) {
-                panic!(
-                    "the simulated world of seed {} has failed: {failure}\nIf the test expects this failure, call \
-                     `SimWorld::has_failed` before the world is dropped.",
-                    self.seed()
-                );
-            }
+        } else if !self.is_first
+            || current().is_some()
+            || self.shared.core.borrow().tasks.iter().next().is_none()
+        {
+            return;
+        }
+        let unseen = self.shared.core.borrow().unseen.take();
+        if let Some(failure) = unseen.first().filter(|_| !std::thread::panicking()) {
+            panic!(
+                "the simulated world of seed {} has failed: {failure}\nIf the test expects this failure, call \
+                 `SimWorld::has_failed` before the world is dropped.",
+                self.seed()
+            );
         }
     }
 }

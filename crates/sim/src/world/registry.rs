@@ -40,9 +40,15 @@ pub(crate) fn with<R>(world: WorldId, body: impl FnOnce(&Shared) -> R) -> Option
     WORLDS.with(|worlds| Some(body(lookup(&worlds.borrow(), world)?)))
 }
 
-/// Calls `body` with each world of this thread. `body` must not run user code.
+/// Calls `body` with each world of this thread that is not in use. `body` must not run user code.
 pub(crate) fn each(body: impl Fn(&WorldState)) {
-    WORLDS.with(|worlds| worlds.borrow().iter().for_each(|shared| body(&shared.core.borrow())));
+    WORLDS.with(|worlds| {
+        worlds
+            .borrow()
+            .iter()
+            .filter_map(|shared| shared.core.try_borrow().ok())
+            .for_each(|core| body(&core));
+    });
 }
 
 /// Records a note from a program in the current world, if there is one.

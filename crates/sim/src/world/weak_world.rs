@@ -83,7 +83,9 @@ impl WeakSimWorld {
     ///
     /// [`SimulationError::SimulationShutdown`] if the world has ended.
     pub fn upgrade(&self) -> SimulationResult<SimWorld> {
-        find(self.id).map(|shared| SimWorld { shared }).ok_or(SimulationError::SimulationShutdown)
+        find(self.id)
+            .map(|shared| SimWorld { shared, is_first: false })
+            .ok_or(SimulationError::SimulationShutdown)
     }
 }
 

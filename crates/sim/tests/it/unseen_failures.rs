@@ -1,5 +1,5 @@
-//! A failure in a world that is stepped by hand fails the test, unless the test has asked for it. A check outside of
-//! any world never does.
+//! A failure in a world that is stepped by hand fails the test, unless the test has asked for it. A check on a
+//! thread without a world never does.
 
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -36,6 +36,27 @@ fn fail(world: &SimWorld, kind: Kind) -> SimJoinHandle<()> {
 fn drop_panics(world: SimWorld) -> bool {
     let dropped = catch_unwind(AssertUnwindSafe(|| drop(world)));
     dropped.map_err(|panic| assert!(panic.downcast_ref::<String>().unwrap().contains("on purpose"))).is_err()
+}
+
+#[test]
+fn a_task_that_keeps_its_world_alive_hides_no_failure() {
+    for kind in [Kind::Check, Kind::Panic, Kind::Error] {
+        let world = SimWorld::new();
+        let handle = world.clone();
+        let server = world.spawn(None, "server", async move {
+            std::future::pending::<()>().await;
+            drop(handle);
+        });
+        drop((server, fail(&world, kind)));
+        assert!(drop_panics(world), "{kind:?}");
+    }
+}
+
+#[test]
+fn a_false_check_between_steps_fails_the_test() {
+    let world = SimWorld::new();
+    assert_always!(world.now().as_secs() > 0, "on purpose");
+    assert!(drop_panics(world));
 }
 
 #[test]

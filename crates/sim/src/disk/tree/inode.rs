@@ -16,6 +16,7 @@ use crate::kernel::time::SimTime;
 pub(in crate::disk) type Entries = BTreeMap<OsString, InodeId>;
 
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "most inodes are files")]
 pub(super) enum Inode {
     Dir { entries: Entries, durable: Entries, stat: Stat },
     File(FileInode),
