@@ -2,6 +2,8 @@
 //!
 //! It needs no library and has no relocation, so each dynamic linker can load it.
 
+#![expect(clippy::cast_possible_truncation, reason = "the file has a few hundred bytes")]
+
 pub(super) fn build() -> Vec<u8> {
     let mut file = vec![0; usize::from(HEADER_BYTES + SEGMENT_COUNT * SEGMENT_BYTES)];
     let main = [LOAD_FIRST_ARGUMENT, &call(STOP_FAULTS_CALL), PASS_RESULT, &call(libc::SYS_exit_group)];

@@ -5,8 +5,11 @@
 mod script;
 
 use std::cell::RefCell;
-use std::net::{IpAddr, Ipv4Addr};
+use std::io::{Read, Write};
+use std::net::{IpAddr, Ipv4Addr, TcpListener, TcpStream};
 use std::rc::Rc;
+use std::thread;
+use std::time::Duration;
 
 use samestep_guest::Program;
 use samestep_provider_traits::SeededRandom;
@@ -23,19 +26,39 @@ fn connections_between_nodes_end_as_on_linux() {
         let output = child::command().env(FIRST_SEED, &first).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         let linux = by_sequence(String::from_utf8(output.stdout).unwrap().lines());
-        let nodes = by_sequence(simulate(&first).iter().map(String::as_str));
+        let mains: [fn(); 2] = [
+            || perform(Place::Apart(Side::Client, ADDRESSES)),
+            || perform(Place::Apart(Side::Server, ADDRESSES)),
+        ];
+        let nodes = by_sequence(simulate(mains, &first).iter().map(String::as_str));
         for (linux, nodes) in linux.iter().zip(&nodes) {
             assert!(linux == nodes && !linux.is_empty(), "Linux: {linux:#?}\nnodes: {nodes:#?}");
         }
     }
 }
 
+#[test]
+fn a_reset_discards_the_bytes_that_wait_at_the_sender() {
+    require!(crate::support());
+    let client = || {
+        thread::sleep(Duration::from_secs(1));
+        let mut stream = TcpStream::connect((ADDRESSES[1], 80)).unwrap();
+        stream.write_all(b"never read").unwrap();
+        thread::sleep(Duration::from_secs(1));
+        let mut reply = Vec::new();
+        let end = stream.read_to_end(&mut reply).map_err(|error| error.kind());
+        println!("{end:?}, whole: {}", reply.len() == REPLY_BYTES);
+    };
+    let server = || {
+        let (mut stream, _) = TcpListener::bind((ADDRESSES[1], 80)).unwrap().accept().unwrap();
+        stream.peek(&mut [0]).unwrap();
+        stream.write_all(&vec![0; REPLY_BYTES]).unwrap();
+    };
+    assert_eq!(simulate([client, server], "0"), ["Err(ConnectionReset), whole: false"]);
+}
+
 /// The lines of the client, and then those of the server.
-fn simulate(first_seed: &str) -> Vec<String> {
-    let mains: [fn(); 2] = [
-        || perform(Place::Apart(Side::Client, ADDRESSES)),
-        || perform(Place::Apart(Side::Server, ADDRESSES)),
-    ];
+fn simulate(mains: [fn(); 2], first_seed: &str) -> Vec<String> {
     let world = SimWorld::new();
     let sides = Side::BOTH.map(|side| {
         let node = world.add_node(&format!("{side:?}").to_lowercase(), ADDRESSES[side as usize]);
@@ -76,6 +99,7 @@ fn by_sequence<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<Vec<String>> {
     sequences
 }
 
+const REPLY_BYTES: usize = 1_000_000;
 const ADDRESSES: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2))];
 const BATCH: usize = 500;

@@ -27,6 +27,11 @@ impl<T> Queue<T> {
         }
     }
 
+    /// Whether there is a newest item, and it satisfies `is_wanted`.
+    pub(super) fn ends_with(&self, is_wanted: impl FnOnce(&T) -> bool) -> bool {
+        self.inner.borrow().items.back().is_some_and(is_wanted)
+    }
+
     /// Waits for the oldest item.
     pub(super) async fn next(&self) -> T {
         poll_fn(|cx| {

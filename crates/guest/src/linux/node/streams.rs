@@ -125,12 +125,29 @@ impl World {
         };
         let (world, writer) = (self.clone(), stream.clone_box());
         let send = async move {
+            let mut total = 0_usize;
             loop {
                 match outgoing.next().await {
                     Operation::Send { bytes } => {
                         is_unanswered.set(true);
                         let count = bytes.len();
-                        let (result, _) = writer.write_all(bytes).await;
+                        total = total.saturating_add(count);
+                        let (mut write, mut has_waited) = (writer.write_all(bytes), false);
+                        let written = poll_fn(|cx| {
+                            let is_late =
+                                std::mem::replace(&mut has_waited, true) && total > FIRST_WINDOW_BYTES;
+                            if is_late && outgoing.ends_with(|last| matches!(last, Operation::Reset)) {
+                                return Poll::Ready(None);
+                            }
+                            write.as_mut().poll(cx).map(Some)
+                        });
+                        // A reset discards the bytes that wait for space at the peer.
+                        let Some((result, _)) = written.await else {
+                            simulator::current().inspect(|simulator| simulator.note_correction());
+                            drop(write);
+                            let _result = writer.reset().await;
+                            return;
+                        };
                         let sent = result.map(|()| count).map_err(|error| number(&error));
                         world.report(socket, Outcome::Sent(sent));
                     }
@@ -160,3 +177,5 @@ impl World {
 }
 
 const READ_BYTES: usize = 64 * 1024;
+/// The bytes that a new connection can send before its peer has read any.
+const FIRST_WINDOW_BYTES: usize = 64 * 1024;

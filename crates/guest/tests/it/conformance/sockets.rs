@@ -10,13 +10,13 @@ use std::thread;
 use std::time::Duration;
 
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
-use rustix::net::{Shutdown as Shut, shutdown};
+use rustix::net::{RecvFlags, Shutdown as Shut, recv, shutdown, sockopt};
 use rustix::time::Timespec;
 use samestep_test_support::HANG_TIMEOUT;
 
 use super::{Report, conformance, settle};
 
-conformance!(streams, disconnect, edge_triggered_events, unix_streams);
+conformance!(streams, disconnect, resets, edge_triggered_events, unix_streams);
 
 pub(super) fn connection() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -31,6 +31,27 @@ fn disconnect(report: &mut Report, _: &Path) {
     for _ in 0..2 {
         report.add("the socket itself", server.read(&mut [0]));
     }
+}
+
+fn resets(report: &mut Report, _: &Path) {
+    let reset = |stream: TcpStream| sockopt::set_socket_linger(stream, Some(Duration::ZERO)).unwrap();
+    let (mut client, mut server) = connection();
+    server.write_all(b"hello").unwrap();
+    client.peek(&mut [0]).unwrap();
+    reset(server);
+    report.add(
+        "all bytes before a reset",
+        recv(&client, &mut [0; 99], RecvFlags::WAITALL).map(|(count, _)| count),
+    );
+    report.add("the reset", client.read(&mut [0]));
+
+    let (mut client, mut server) = connection();
+    server.set_nonblocking(true).unwrap();
+    let sent: usize = std::iter::from_fn(|| server.write(&[0; 4096]).ok()).sum();
+    reset(server);
+    let mut received = Vec::new();
+    report.add("a reset with a full buffer", client.read_to_end(&mut received));
+    report.fact("unsent bytes are lost", received.len() < sent);
 }
 
 fn streams(report: &mut Report, _: &Path) {

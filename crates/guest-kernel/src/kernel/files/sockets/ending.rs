@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | data | After a shutdown of both directions, it resets the connection. | It is queued. |
 //! | FIN | Reads end after the queued bytes. After this end's FIN, the connection is closed. | Reads end after the queued bytes. |
-//! | reset | It closes the connection. After a FIN, its error is `EPIPE`. | Both directions end with its error. |
+//! | reset | It closes the connection, and discards the bytes that had not left the peer. After a FIN, its error is `EPIPE`. | Both directions end with its error. |
 
 use super::info::TcpState;
 use crate::kernel::files::ready;
@@ -74,6 +74,11 @@ impl Ending {
                 Effect::Fail(if breaks_pipe { libc::EPIPE } else { error })
             }
         }
+    }
+
+    /// Forgets a FIN that has waited at the peer, behind bytes that a reset discards.
+    pub(super) const fn lose_fin(&mut self) {
+        self.has_fin = false;
     }
 
     /// Ends the given directions. Returns whether the peer needs a FIN.

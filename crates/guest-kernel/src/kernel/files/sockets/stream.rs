@@ -198,6 +198,14 @@ impl Files {
         Ok(received)
     }
 
+    /// Puts back an error that a call has taken, but cannot report because it returns bytes.
+    pub fn keep_error(&mut self, id: FileId, error: Errno) {
+        if let Ok(socket) = self.socket(id) {
+            socket.error.get_or_insert(error);
+            self.network.is_corrected = true;
+        }
+    }
+
     /// Passes files along with the last `count` bytes that a Unix stream has written.
     pub fn attach_files(&mut self, id: FileId, count: usize, files: &[FileId]) {
         if let Peer::Local(peer) = self.connection(id).peer {
@@ -314,6 +322,18 @@ impl Files {
         else {
             unreachable!("a socket must stay connected while it has a peer")
         };
+        // For a local peer, `received` also holds its send buffer.
+        if event == RESET
+            && connection.ending.is_tcp()
+            && connection.handle().is_none()
+            && !connection.ending.is_closed()
+            && connection.received.len() > options.receive_bytes()
+        {
+            connection.received.truncate(options.receive_bytes());
+            connection.ending.lose_fin();
+            self.network.is_corrected = true;
+            return self.handle_peer(id, event);
+        }
         let is_new = match connection.ending.handle(event) {
             Effect::None => event != Event::Fin,
             Effect::Queue(bytes) => {

@@ -275,6 +275,10 @@ fn receive_all(file: FileId, buffers: &[IoVec], flags: Flags) -> Result<Received
         match waiting::receive(file, flags, |kernel| kernel.node.files.read(file, &mut bytes[count..])) {
             Ok(more @ 1..) => count += more,
             Err(errno) if count == 0 => return Err(errno),
+            Err(errno @ (libc::ECONNRESET | libc::ETIMEDOUT)) => {
+                with_files(|files| files.keep_error(file, errno));
+                break;
+            }
             _ => break,
         }
     }
