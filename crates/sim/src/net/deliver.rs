@@ -171,10 +171,8 @@ impl Network {
             SegmentKind::Reset => {
                 self.drop_segments(kernel, receiver);
                 let connection = self.connections.get(id.connection).expect("the connection must exist");
-                // guest's own kernel makes this distinction for its programs.
-                let is_broken_pipe = self.has_linux_sockets
-                    && connection.flow(id.side).has_ended
-                    && !self.interfaces[connection.end(receiver.side).node].runs_program;
+                let is_broken_pipe = connection.flow(id.side).has_ended
+                    && self.interfaces.has_linux_sockets(connection.end(receiver.side).node);
                 let kind = if is_broken_pipe { ErrorKind::BrokenPipe } else { ErrorKind::ConnectionReset };
                 self.fail_end(kernel, receiver, kind);
                 self.release_if_unseen(kernel, id.connection);

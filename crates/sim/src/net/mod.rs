@@ -86,7 +86,6 @@ pub(crate) enum NetDue {
 }
 
 /// The network of a world. Each part keeps its own state; the methods here are the steps that span several parts.
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Network {
     settings: Settings,
     interfaces: Interfaces,
@@ -105,8 +104,6 @@ pub(crate) struct Network {
     have_faults_ended: bool,
     /// Whether programs get the timers of Linux, and lookups the answers of Docker.
     pub(crate) has_containers: bool,
-    /// Whether the rules of [`Version::V7`](crate::scenario::version::Version::V7) apply.
-    pub(crate) has_linux_sockets: bool,
 }
 
 impl Network {
@@ -133,7 +130,6 @@ impl Network {
             messages_sent: 0,
             have_faults_ended: false,
             has_containers: false,
-            has_linux_sockets: true,
         }
     }
 

@@ -89,6 +89,11 @@ impl Network {
         self.interfaces.change_address(node)
     }
 
+    /// Gives the sockets of the providers the rules of older replay lines.
+    pub(crate) fn set_legacy(&mut self, is_legacy: bool) {
+        self.interfaces.is_legacy = is_legacy;
+    }
+
     /// Exempts the traffic from `node` to itself from all faults, and raises the backlog of its listeners.
     pub(crate) fn program_started(&mut self, node: NodeId) {
         self.interfaces[node].runs_program = true;
@@ -150,7 +155,7 @@ impl Network {
         let first = self.interfaces.next_port(node);
         let mut local = SocketAddr::new(self.interfaces.local_ip(node, peer.ip()), first);
         while self.connections.uses_port(node, peer, local.port())
-            || self.listeners.find(node, local, self.has_linux_sockets).is_some()
+            || self.listeners.find(node, local, self.interfaces.has_linux_sockets(node)).is_some()
         {
             local.set_port(self.interfaces.next_port(node));
             if local.port() == first {

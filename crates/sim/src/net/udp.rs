@@ -162,7 +162,8 @@ impl Network {
         node: NodeId,
         wanted: SocketAddr,
     ) -> Result<(SocketId, SocketAddr), ErrorKind> {
-        let is_taken = |address| self.udp.sockets.is_taken(node, address, self.has_linux_sockets);
+        let is_dual = self.interfaces.has_linux_sockets(node);
+        let is_taken = |address| self.udp.sockets.is_taken(node, address, is_dual);
         let address = self.interfaces.free_address(node, wanted, is_taken)?;
         let (slot, socket) = self.udp.sockets.bind(node, address);
         socket.node = node;
@@ -184,7 +185,7 @@ impl Network {
     ) -> Result<usize, ErrorKind> {
         let state = self.udp.sockets.get(socket.0).ok_or(ErrorKind::NotConnected)?;
         let (node, mut from) = (state.node, state.address);
-        let to = unmapped(to, self.has_linux_sockets);
+        let to = unmapped(to, self.interfaces.has_linux_sockets(node));
         if bytes.len() > self.settings.limits.datagram_bytes_max {
             return Err(ErrorKind::InvalidInput);
         }
@@ -294,13 +295,13 @@ impl Network {
         let socket = self
             .udp
             .sockets
-            .find(node, address, self.has_linux_sockets)
+            .find(node, address, self.interfaces.has_linux_sockets(node))
             .and_then(|id| self.udp.sockets.get_mut(id));
         let Some(socket) = socket.filter(|socket| socket.mailbox.len() < self.settings.limits.mailbox) else {
             self.drop_datagram(kernel, slot);
             return;
         };
-        datagram.from = as_seen_by(socket.address, datagram.from, self.has_linux_sockets);
+        datagram.from = as_seen_by(socket.address, datagram.from, self.interfaces.has_linux_sockets(node));
         socket.mailbox.push_back(slot);
         kernel.to_wake.append(&mut socket.receivers);
         trace_events::delivered(kernel, node, message, digest);

@@ -6,13 +6,13 @@ use std::rc::Rc;
 
 use super::errors::number;
 use super::tasks::Task;
-use super::{World, first_ready};
+use super::{World, first_ready, narrowed};
 use crate::linux::erased::UdpSocket;
 use crate::linux::wire::{Handle, Operation, Outcome};
 
 impl World {
     pub(super) fn bind_datagrams(&self, socket: Handle, address: SocketAddr, also: Vec<IpAddr>) {
-        let binding = self.providers.network().bind_udp(address);
+        let binding = self.providers.network().bind_udp(narrowed(address, &also));
         let world = self.clone();
         self.add(socket, |incoming, outgoing| {
             let task = async move {
@@ -27,7 +27,7 @@ impl World {
                     // If this fails, the first socket takes these datagrams already.
                     bound.extend(world.providers.network().bind_udp((ip, local.port()).into()).await);
                 }
-                world.report_bound(socket, local);
+                world.report_bound(socket, local.map(|local| (address.ip(), local.port()).into()));
                 let bound = Rc::new(bound);
                 let (receivers, receiving) = (Rc::clone(&bound), world.clone());
                 let receive = async move {

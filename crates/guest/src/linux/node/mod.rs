@@ -22,7 +22,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{Future, pending, poll_fn};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::Rc;
@@ -226,6 +226,14 @@ impl Drop for Node {
         drop((sockets, self.world.closing.take_all()));
         self.world.files.clear();
     }
+}
+
+/// The address to bind for a socket. The providers have no `IPV6_V6ONLY`, and only a simulator keeps the families of a
+/// program's sockets apart. Elsewhere, such a socket serves only loopback, so that it leaves its port to IPv4.
+fn narrowed(address: SocketAddr, also: &[IpAddr]) -> SocketAddr {
+    let is_v6_only = address.ip() == Ipv6Addr::UNSPECIFIED && !also.contains(&Ipv4Addr::UNSPECIFIED.into());
+    let is_simulated = simulator::current().is_some();
+    if is_v6_only && !is_simulated { (Ipv6Addr::LOCALHOST, address.port()).into() } else { address }
 }
 
 impl World {

@@ -14,13 +14,13 @@ use samestep_provider_traits::simulator;
 use super::errors::number;
 use super::queue::Queue;
 use super::tasks::Task;
-use super::{World, first_ready};
+use super::{World, first_ready, narrowed};
 use crate::linux::erased::TcpStream;
 use crate::linux::wire::{Ends, Handle, Operation, Outcome};
 
 impl World {
     pub(super) fn listen(&self, socket: Handle, address: SocketAddr, also: Vec<IpAddr>) {
-        let binding = self.providers.network().bind(address);
+        let binding = self.providers.network().bind(narrowed(address, &also));
         let world = self.clone();
         self.add(socket, |incoming, _| {
             let task = async move {
@@ -35,7 +35,7 @@ impl World {
                     // If this fails, the first listener takes these connections already.
                     listeners.extend(world.providers.network().bind((ip, local.port()).into()).await);
                 }
-                world.report_bound(socket, local);
+                world.report_bound(socket, local.map(|local| (address.ip(), local.port()).into()));
                 loop {
                     let accepted = incoming.next().await;
                     let connection = first_ready(listeners.iter().map(|it| it.accept())).await;

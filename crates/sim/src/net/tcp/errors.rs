@@ -42,7 +42,7 @@ impl Network {
 
     /// Where `node` listens, unless it does so at `wanted`.
     fn describe_listeners(&self, node: NodeId, wanted: SocketAddr) -> Option<String> {
-        if self.listeners.find(node, wanted, self.has_linux_sockets).is_some() {
+        if self.listeners.find(node, wanted, self.interfaces.has_linux_sockets(node)).is_some() {
             return None;
         }
         let addresses = || self.listeners.of_node(node).map(|(address, _)| address);

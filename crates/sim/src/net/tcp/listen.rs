@@ -62,7 +62,8 @@ impl Network {
         node: NodeId,
         wanted: SocketAddr,
     ) -> Result<(ListenerId, SocketAddr), ErrorKind> {
-        let is_taken = |address| self.listeners.is_taken(node, address, self.has_linux_sockets);
+        let is_dual = self.interfaces.has_linux_sockets(node);
+        let is_taken = |address| self.listeners.is_taken(node, address, is_dual);
         let address = self.interfaces.free_address(node, wanted, is_taken)?;
         let (slot, listener) = self.listeners.bind(node, address);
         listener.node = node;
@@ -90,7 +91,11 @@ impl Network {
             let Some(connection) = self.connections.get(end.connection) else { continue };
             if connection.end(end.side).is_owned {
                 let [local, peer] = [end.side, end.side.other()].map(|side| {
-                    as_seen_by(state.address, connection.end(side).address, self.has_linux_sockets)
+                    as_seen_by(
+                        state.address,
+                        connection.end(side).address,
+                        self.interfaces.has_linux_sockets(state.node),
+                    )
                 });
                 return Poll::Ready(Ok(Accepted { end, local, peer }));
             }

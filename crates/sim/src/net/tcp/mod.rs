@@ -40,7 +40,7 @@ impl Network {
         node: NodeId,
         peer: SocketAddr,
     ) -> Result<Accepted, ErrorKind> {
-        let address = unmapped(peer, self.has_linux_sockets);
+        let address = unmapped(peer, self.interfaces.has_linux_sockets(node));
         let to = self.interfaces.node_of(node, address.ip());
         let number = self.connections.next_number();
         trace_events::connecting(kernel, number, to);
@@ -59,7 +59,7 @@ impl Network {
         };
         let far = End { node: to, address, link: links[1], link_in: links[0], ..End::default() };
         let end = self.connections.insert(number, [near, far], is_stable);
-        let local = as_seen_by(peer, local, self.has_linux_sockets);
+        let local = as_seen_by(peer, local, self.interfaces.has_linux_sockets(node));
         let hangs = !is_stable && self.connect_fault(kernel, end) == ConnectFault::Hang;
         let nanos = if self.has_linux_timers(node) {
             duration_nanos(backoff::CONNECT_TIMEOUT)
@@ -126,7 +126,7 @@ impl Network {
         let listener = if is_refused {
             None
         } else {
-            self.listeners.find(node, address, self.has_linux_sockets).map(ListenerId)
+            self.listeners.find(node, address, self.interfaces.has_linux_sockets(node)).map(ListenerId)
         };
         let is_queued = listener.is_some_and(|listener| self.queue_connection(kernel, listener, far, link));
         if is_queued {

@@ -106,7 +106,7 @@ fn data_to_a_closed_end_causes_a_reset() {
         assert_eq!(near.read(vec![0; 8]).await.0.unwrap(), 0, "the end came first");
         near.write("unasked").await.0.unwrap();
         providers.time().sleep(Duration::from_millis(5)).await;
-        assert_eq!(near.write("more").await.0.unwrap_err().kind(), ErrorKind::ConnectionReset);
+        assert_eq!(near.write("more").await.0.unwrap_err().kind(), ErrorKind::BrokenPipe);
     });
 }
 
