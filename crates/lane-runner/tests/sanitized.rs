@@ -36,7 +36,7 @@ fn race_is_caught() {
     let sysroot = Command::new("rustc").args(["--print", "sysroot"]).output().unwrap().stdout;
     let sysroot = Path::new(str::from_utf8(&sysroot).unwrap().trim());
     if !sysroot.join("lib/rustlib/src/rust/library/Cargo.lock").is_file() {
-        return skip(&Capability::RustSource.missing("the component rust-src is not installed"));
+        return skip(&Capability::Nightly.missing("the component rust-src is not installed"));
     }
     check_found("--race", "planted/race", "SUMMARY: ThreadSanitizer: data race");
 }

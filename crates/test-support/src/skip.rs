@@ -5,6 +5,7 @@ use std::fmt;
 use std::io::Write as _;
 use std::sync::{Mutex, PoisonError};
 
+use crate::network::DUAL_STACK;
 use crate::variable;
 
 /// Declares [`Capability`] together with the names that `SAMESTEP_OPTIONAL` accepts.
@@ -49,10 +50,8 @@ capabilities! {
     LockedMemory = "locked-memory",
     /// The permission to mount a file system in a namespace.
     Mount = "mount",
-    /// IPv6 on loopback, with sockets on `[::]` that serve IPv4 too.
-    DualStack = "dual-stack",
-    /// The sources of the standard library.
-    RustSource = "rust-src",
+    /// The sources of the standard library, for a build with the options of a nightly compiler.
+    Nightly = "nightly",
     /// Piers that Vere wrote, in the directory that `SAMESTEP_PIERS` names.
     Piers = "piers",
     /// The permission to give files to other users, and to become them.
@@ -70,7 +69,7 @@ capabilities! {
 impl Capability {
     /// States that this capability is missing. `evidence` says how the test knows, such as the error of a probe.
     pub fn missing(self, evidence: impl fmt::Display) -> Missing {
-        Missing { capability: self, evidence: evidence.to_string() }
+        Missing { name: self.name(), evidence: evidence.to_string() }
     }
 }
 
@@ -78,13 +77,13 @@ impl Capability {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "a missing capability must be passed to `skip`"]
 pub struct Missing {
-    capability: Capability,
-    evidence: String,
+    pub(crate) name: &'static str,
+    pub(crate) evidence: String,
 }
 
 impl fmt::Display for Missing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "needs {}: {}", self.capability.name(), self.evidence.trim().replace('\n', "; "))
+        write!(f, "needs {}: {}", self.name, self.evidence.trim().replace('\n', "; "))
     }
 }
 
@@ -113,7 +112,7 @@ macro_rules! require {
 pub fn skip(missing: &Missing) {
     static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
-    assert!(!is_required(missing.capability), "SAMESTEP_REQUIRE=all forbids a skip, and this test {missing}");
+    assert!(!is_required(missing.name), "SAMESTEP_REQUIRE=all forbids a skip, and this test {missing}");
     let thread = std::thread::current();
     let caller = std::panic::Location::caller().file();
     let test = thread.name().filter(|name| *name != "main").unwrap_or(caller);
@@ -123,16 +122,16 @@ pub fn skip(missing: &Missing) {
     }
 }
 
-fn is_required(capability: Capability) -> bool {
+fn is_required(capability: &str) -> bool {
     let optional = variable("SAMESTEP_OPTIONAL");
     let optional: Vec<&str> = optional.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
-    let known: Vec<&str> = Capability::ALL.iter().map(|capability| capability.name()).collect();
+    let known: Vec<&str> = Capability::ALL.iter().map(|it| it.name()).chain([DUAL_STACK]).collect();
     for name in &optional {
         assert!(known.contains(name), "SAMESTEP_OPTIONAL has {name:?}: expected one of {}", known.join(", "));
     }
     match variable("SAMESTEP_REQUIRE").as_str() {
         "" => false,
-        "all" => !optional.contains(&capability.name()),
+        "all" => !optional.contains(&capability),
         other => panic!("SAMESTEP_REQUIRE is {other:?}: expected `all`, or an unset variable"),
     }
 }
