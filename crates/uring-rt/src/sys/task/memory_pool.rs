@@ -139,7 +139,7 @@ const _: () = assert!(align_of::<Free>() <= ALIGN_BYTES && size_of::<Free>() <= 
 mod tests {
     use std::alloc::Layout;
 
-    use super::{COUNT_MAX, Size, TaskMemoryPool, free};
+    use super::{COUNT_MAX, Size, TaskMemoryPool};
 
     #[test]
     #[cfg(not(samestep_asan))]
@@ -156,7 +156,7 @@ mod tests {
         assert_eq!(blocks.count.get(), 0);
         for (block, layout) in [(small, layout(64, 8)), (wide, layout(100, 128)), (one, layout(104, 16))] {
             // SAFETY: taken above with the same layout.
-            unsafe { free(block, &Size::of(layout)) };
+            unsafe { super::free(block, &Size::of(layout)) };
         }
     }
 
