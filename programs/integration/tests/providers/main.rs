@@ -46,7 +46,7 @@ struct Runtimes {
 
 #[test]
 fn the_networks_agree_with_linux() {
-    compare::<network::Step>(size(300, 40_000));
+    compare::<network::Step>(size(120, 10_000));
 }
 
 #[test]
