@@ -11,7 +11,7 @@ use clap::{Args, Parser};
 use samestep_compose::Selection;
 use samestep_sim::command::ShrinkBudget;
 
-pub(crate) use crash::{CrashArgs, Fault, RESULTS};
+pub(crate) use crash::{CrashArgs, Disk, Fault, RESULTS};
 pub(crate) use flaky::FlakyArgs;
 
 /// Finds bugs of ordinary Linux programs, by deterministic simulation

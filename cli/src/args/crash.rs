@@ -14,12 +14,15 @@ use crate::Result;
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct CrashArgs {
-    /// A shell command that runs after each crash, and must exit with 0 [default: each file has its old or its new contents, or the next run of the command repairs it]
+    /// A shell command that runs after each crash, and must exit with 0 [default: each file has its old or its new contents, or the next run of the command repairs it, and that run ends as without a crash]
     #[arg(long, value_name = "COMMAND")]
     pub(crate) check: Option<String>,
     /// Leave out these faults, separated by commas
     #[arg(long, value_name = "FAULT", value_delimiter = ',')]
     without: Vec<Fault>,
+    /// The model of a power cut
+    #[arg(long, value_name = "MODEL", default_value = "ext4")]
+    pub(crate) disk: Disk,
     /// Let the command see this path of the machine; can be repeated
     #[arg(long, value_name = "PATH")]
     pub(crate) share: Vec<PathBuf>,
@@ -55,6 +58,15 @@ pub(crate) enum Fault {
     FullDisk,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Disk {
+    /// Changes of directories become durable in their order
+    Ext4,
+    /// Each directory can also lose its unsynced entries alone; for code that must run on XFS, btrfs and others
+    Posix,
+}
+
 impl CrashArgs {
     pub(crate) fn faults(&self) -> Result<Vec<Fault>> {
         let faults: Vec<Fault> =
@@ -88,6 +100,7 @@ const HELP: &str = "\
 Examples:
   samestep crash -- sed -i s/old/new/ notes.txt
   samestep crash --check 'git status && git log -p' -- git commit -am two
+  samestep crash --disk posix --check 'sh check.sh' -- ./store put key value
 
 The command runs on a copy of the current directory, on a simulated ext4, with your variables and without a network. At \
 each call that changes the directory, and after the exit, it is killed, loses power, or meets a full disk. The directory \
@@ -101,5 +114,5 @@ Exit codes:
   0  passed
   1  a crash leaves a bad state
   2  an error in the arguments, or the command or the check fails without any fault
-  3  inconclusive: no file was checked, the search ended too early, a run had no verdict,
-     or the check reads a file that the command writes outside of the directory";
+  3  inconclusive: only a check can judge a state, no file was checked, the search ended too early,
+     a run had no verdict, or the check reads a file that the command writes outside of the directory";

@@ -8,14 +8,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use samestep_guest::service::{REFUSED_CALL, UNRECORDED};
-use samestep_sim::crash::{Action, FileState, Reach, Scope, Step, Walk};
+use samestep_sim::crash::{Action, FileState, Scope, Step, Walk};
 
 use super::calls;
 use super::next_run::NextRuns;
 use super::node::{
     Aftermath, INPUT, LINES_MAX, NoVerdict, Node, PATIENCE, Run, STREAM_MIB_MAX, Space, TIME_MAX, too_large,
 };
+use super::points::{Losses, Pass};
 use crate::Result;
+use crate::args::Disk;
 use crate::subject::machine::Machine;
 use crate::subject::{Subject, require_program};
 use crate::terminal::note;
@@ -227,13 +229,16 @@ impl Baseline {
     }
 
     /// The changed files to which a power cut after the exit can give their old contents.
-    pub(super) fn undurable_files(&self) -> BTreeSet<&Path> {
-        let mut walk = Walk::new(&self.end.run.recording, Scope::Paths(self.compared.clone()));
-        walk.advance(self.end.run.last_step());
-        let new: Vec<_> = self.compared.iter().map(|path| self.new[path]).collect();
-        let plans = walk.plans(Reach::RECENT).into_iter();
-        let files =
-            plans.flat_map(|plan| walk.state(plan).other_than(&new)).map(|index| &*self.compared[index]);
+    pub(super) fn undurable_files(&self, disk: Disk) -> BTreeSet<&Path> {
+        let (new, mut files): (Vec<_>, _) =
+            (self.compared.iter().map(|path| self.new[path]).collect(), BTreeSet::new());
+        for pass in Pass::all(disk).filter(|it| matches!(it, Pass::PowerCuts(Losses::Near | Losses::Posix))) {
+            let mut walk = pass.walk(self);
+            for (_, plan) in pass.crashes(self, &mut walk, self.end.run.last_step()) {
+                files.extend(walk.state_of(COMPARED, plan).other_than(&new));
+            }
+        }
+        let files = files.into_iter().map(|index| &*self.compared[index]);
         files.filter(|path| self.old.contains_key(*path)).collect()
     }
 }

@@ -33,7 +33,7 @@ pub(super) fn write(
     fs::write(directory.join("stdout"), finding.scene.aftermath.output(0))?;
     fs::write(directory.join("stderr"), finding.scene.aftermath.output(1))?;
     fs::write(directory.join("crashes.txt"), printable(explanation))?;
-    print(&format!("exported the state when {}", finding.event()));
+    print(&format!("exported the state when {}", finding.scene.event()));
     for (name, meaning) in CONTENTS {
         print(&format!("  {}/{name:<11}  {meaning}", directory.display()));
     }

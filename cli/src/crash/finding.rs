@@ -5,19 +5,18 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use samestep_sim::crash::{Action, FileState, Plan, Reach, Step, Walk};
+use samestep_sim::crash::{Action, FileState, Step, Walk};
 
 use super::baseline::Baseline;
 use super::calls;
 use super::judge::Rejection;
 use super::mistake::Mistake;
-use super::node::{LINES_MAX, NoVerdict, Node, Run, Space, Symptom};
+use super::node::{LINES_MAX, NoVerdict, Node, Run, Symptom};
 use super::points::Crash;
 use super::rule;
 use super::rule::ruling::{Effect, Gap, Ruling};
 use super::scene::Scene;
 use crate::signals;
-use crate::terminal::counted;
 
 pub(super) struct Finding<'a> {
     baseline: &'a Baseline,
@@ -52,7 +51,6 @@ pub(super) struct Story {
 }
 
 impl<'a> Finding<'a> {
-    /// If the command has changed since the search, this is the nearest crash that it still has.
     /// `first` names the file to explain.
     pub(super) fn new(
         baseline: &'a Baseline,
@@ -60,26 +58,7 @@ impl<'a> Finding<'a> {
         crash: Crash,
         first: Option<&str>,
     ) -> Result<Self, NoVerdict> {
-        let run = &baseline.end.run;
-        let (scene, walk) = match crash {
-            Crash::FullDisk(fill) => (
-                Scene::of_full_disk(baseline, fill, baseline.run_on_full_disk(node, Space::Until(fill))?),
-                None,
-            ),
-            Crash::Kill { step } | Crash::PowerCut { step, .. } => {
-                let step = (step..run.last_step())
-                    .find(|it| !baseline.steps()[*it].is_amid_stores)
-                    .unwrap_or(run.last_step());
-                let mut walk = baseline.walk();
-                walk.advance(step);
-                let mut plan = Plan::KEEPS_ALL;
-                if let Crash::PowerCut { is_far, plan: index, .. } = crash {
-                    let plans = walk.plans(run.recording.reach(step, is_far).unwrap_or(Reach::RECENT));
-                    plan = plans[index.min(plans.len() - 1)];
-                }
-                (Scene::of_kill(baseline, &walk, step).with_plan(&walk, crash, plan), Some(walk))
-            }
-        };
+        let (scene, walk) = Scene::repeat(baseline, node, crash)?;
         let check = baseline.check.as_ref().map(|_| node.run_check(&scene.aftermath)).transpose()?;
         let rejection = check.as_ref().and_then(|check| Rejection::of(baseline, &scene.aftermath, check));
         let (unknown, mut suspects) = match check {
@@ -183,10 +162,10 @@ impl<'a> Finding<'a> {
     /// A line for each wrong file that is no failure.
     pub(super) fn excuses(&self) -> Vec<String> {
         let line = |(path, gap): &(PathBuf, Option<Gap>)| match gap {
-            None => format!("{}, but the next run repairs it\n", self.describe_file(path)),
+            None => format!("{}, but the next run repairs it\n", self.scene.describe_file(path)),
             Some(gap) => format!(
                 "{}\nnot checked: {}\n",
-                self.describe_file(path),
+                self.scene.describe_file(path),
                 gap.describe(&self.baseline.subject().show(path))
             ),
         };
@@ -199,7 +178,7 @@ impl<'a> Finding<'a> {
     }
 
     pub(super) fn headline(&self) -> String {
-        let file = self.suspects.first().map(|path| self.describe_file(path));
+        let file = self.suspects.first().map(|path| self.scene.describe_file(path));
         let check = self.rejection.as_ref().map(|it| format!("the check {}", it.symptom.message));
         let command = self.scene.aftermath.detected_bug().map(|it| format!("the command {}", it.message));
         format!(
@@ -207,25 +186,6 @@ impl<'a> Finding<'a> {
             self.scene.crash.fault().words(),
             command.into_iter().chain(file).chain(check).collect::<Vec<_>>().join(", and ")
         )
-    }
-
-    /// The fault, in words.
-    pub(super) fn event(&self) -> String {
-        let call = calls::describe(&self.steps()[self.scene.step], self.baseline.subject());
-        match self.scene.crash {
-            Crash::Kill { .. } => format!("the command is killed after {call}"),
-            Crash::PowerCut { .. } => format!("the power is cut after {call}"),
-            Crash::FullDisk(fill) => {
-                let failed = self.steps().iter().find(|step| calls::has_failed(step));
-                let path = failed
-                    .map_or_else(|| "no file".to_owned(), |step| self.baseline.subject().show(&step.path));
-                format!(
-                    "the disk gets full in a write to {path}, {}and the command {}",
-                    if fill.failures.is_some() { "space comes back, " } else { "" },
-                    self.scene.aftermath.run.ending()
-                )
-            }
-        }
     }
 
     /// The calls that have led to the state of the first suspect.
@@ -282,14 +242,19 @@ impl<'a> Finding<'a> {
     /// The indented lines below the headline. Each list has at most `lines_max` lines.
     pub(super) fn details(&self, lines_max: usize) -> String {
         let mut text = list("calls", self.calls(), lines_max);
-        let _ = writeln!(text, "  fault: {}", self.event());
+        let _ = writeln!(text, "  fault: {}", self.scene.event());
         text += &list("unsynced writes", self.unsynced_writes(), lines_max);
         if let Some(effect) = &self.effect {
             let _ = writeln!(text, "  effect: {effect}");
         }
         text += &list(
             "other files in this state",
-            self.suspects.iter().skip(1).chain(&self.helpers).map(|path| self.describe_file(path)).collect(),
+            self.suspects
+                .iter()
+                .skip(1)
+                .chain(&self.helpers)
+                .map(|path| self.scene.describe_file(path))
+                .collect(),
             lines_max,
         );
         let output = self.check.iter().flat_map(|check| {
@@ -302,6 +267,9 @@ impl<'a> Finding<'a> {
         }
         if let Some(mistake) = self.mistake {
             let _ = writeln!(text, "  remedy: {}", mistake.remedy());
+        }
+        if self.scene.lost_directory.is_some() {
+            text += "  note: only --disk posix has this cause. ext4 survives it, because it keeps the order of all directories\n";
         }
         let frees_space =
             |step: &Step| matches!(step.action, Action::Truncate | Action::Resize(0) | Action::Unlink);
@@ -317,35 +285,6 @@ impl<'a> Finding<'a> {
                 "  note: if the loss of this file is harmless, use --check, which replaces this comparison\n";
         }
         text
-    }
-
-    fn describe_file(&self, path: &Path) -> String {
-        let (state, new) = (self.scene.state_of(path), self.baseline.new.get(path));
-        let bytes = |len: u64| counted(usize::try_from(len).unwrap_or(usize::MAX), "byte");
-        let words = match (state, new) {
-            (FileState::Missing, _) => "is missing".to_owned(),
-            _ if !self.scene.has_lost_contents(path)
-                && self.check.is_some()
-                && self.scene.intact.attributes(path) != self.scene.aftermath.disk.attributes(path) =>
-            {
-                "has an earlier mode, owner or time".to_owned()
-            }
-            (_, None) if self.scene.has_lost_contents(path) && !self.scene.intact.contains(path) => {
-                "is back because its removal or rename is lost".to_owned()
-            }
-            _ if self.baseline.old.get(path) == Some(&state) => "has its old contents".to_owned(),
-            _ if new == Some(&state) => "has its new contents".to_owned(),
-            _ if self.baseline.is_version(path, state) => "has an earlier version".to_owned(),
-            (FileState::File { len: 0, .. }, _) => "is empty".to_owned(),
-            (FileState::File { len, hash: 0 }, _) => format!("has {} of zeros", bytes(len)),
-            (FileState::File { len, .. }, Some(&FileState::File { len: whole, .. })) if len < whole => {
-                format!("is short: it has {len} of {}", bytes(whole))
-            }
-            (_, None) if self.scene.has_lost_contents(path) => "lacks unsynced writes".to_owned(),
-            (_, None) if self.check.is_some() => "is left behind".to_owned(),
-            _ => "has neither its old nor its new contents".to_owned(),
-        };
-        format!("{} {words}", self.baseline.subject().show(path))
     }
 }
 

@@ -131,8 +131,7 @@ impl Evidence<'_> {
             return None;
         }
         let has_sync = later.iter().any(|step| is_file_sync(step));
-        let truncation =
-            later.iter().rposition(|step| matches!(step.action, Action::Truncate | Action::Resize(0)));
+        let truncation = later.iter().rposition(|step| is_truncation(step));
         // A log that was emptied and synced earlier is no longer being rewritten.
         let is_rewrite =
             |index: usize| !later[index..].iter().take_while(|it| !has_failed(it)).any(|it| is_file_sync(it));
@@ -163,7 +162,7 @@ impl Evidence<'_> {
         }
         if self.has_check() {
             self.mistake_of_store(later, is_created && !has_sync)
-        } else if later.iter().any(|step| is_overwrite(step)) {
+        } else if self.overwrites(later.iter().copied()) {
             Some(Mistake::RewriteInPlace)
         } else {
             later.iter().any(|step| is_write(step)).then_some(Mistake::TornAppend)
@@ -191,11 +190,19 @@ impl Evidence<'_> {
         } else if is_new {
             // A lock or a journal is never meant to be complete.
             self.baseline.new.contains_key(self.path).then_some(Mistake::CreationInPlace)
-        } else if unsynced.clone().any(|step| is_overwrite(step)) {
+        } else if self.overwrites(unsynced.clone().copied()) {
             self.is_lost.then_some(Mistake::PartialWrites)
         } else {
             unsynced.any(|step| is_write(step)).then_some(Mistake::TornAppend)
         }
+    }
+
+    /// Whether one of the file's `calls` overwrites it, or the run without faults does so after the crash. Such a file is no log.
+    fn overwrites<'b>(&self, mut calls: impl Iterator<Item = &'b Step>) -> bool {
+        let fault = self.steps().iter().position(has_failed).unwrap_or(self.step);
+        let later = self.baseline.steps().iter().skip(fault).filter(|step| step.path == self.path);
+        let mut same_file = later.take_while(|step| !self.changes_entry(step) && !is_truncation(step));
+        calls.any(is_overwrite) || same_file.any(|step| is_write(step) && is_overwrite(step))
     }
 
     /// The steps until the crash, and the rest of an interrupted write.
@@ -258,6 +265,10 @@ const fn is_file_sync(step: &Step) -> bool {
 
 const fn is_write(step: &Step) -> bool {
     matches!(step.action, Action::Write { .. })
+}
+
+const fn is_truncation(step: &Step) -> bool {
+    matches!(step.action, Action::Truncate | Action::Resize(0))
 }
 
 const fn is_overwrite(step: &Step) -> bool {

@@ -103,11 +103,13 @@ impl NextRuns {
 impl NextRun {
     /// A file after this run has begun on `disk`.
     pub(super) fn file(&self, disk: &Snapshot, path: &Path) -> FileState {
-        if self.footprint.contains(path) || self.footprint.moves(path) {
-            self.files.get(path).copied().unwrap_or(FileState::Missing)
-        } else {
-            disk.file(path)
-        }
+        self.touched_file(path).unwrap_or_else(|| disk.file(path))
+    }
+
+    /// A file after this run, or `None` if the run has not looked at it.
+    pub(super) fn touched_file(&self, path: &Path) -> Option<FileState> {
+        (self.footprint.contains(path) || self.footprint.moves(path))
+            .then(|| self.files.get(path).copied().unwrap_or(FileState::Missing))
     }
 
     /// Whether it reads the file before it changes it.

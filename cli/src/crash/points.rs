@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use samestep_sim::crash::{Action, Fill, Step};
+use samestep_sim::crash::{Action, Fill, Plan, Reach, Step, Walk};
 
 use super::baseline::Baseline;
 use super::{calls, patterns};
-use crate::args::Fault;
+use crate::args::{Disk, Fault};
 
 pub(super) struct Point {
     /// The index of the step that a kill or a power cut follows, and that a full disk hits.
@@ -22,13 +22,31 @@ pub(super) enum Crash {
     Kill {
         step: usize,
     },
-    /// `plan` is an index in the plans for the reach of the step.
+    /// `plan` is an index in [`Losses::plans`].
     PowerCut {
         step: usize,
-        is_far: bool,
+        losses: Losses,
         plan: usize,
     },
     FullDisk(Fill),
+}
+
+/// A family of power cuts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Losses {
+    /// The recent changes, on ext4.
+    Near,
+    /// Older ones too, at the last point that can lose them.
+    Far,
+    /// The entries of one directory, which only the POSIX model loses alone.
+    Posix,
+}
+
+/// The crashes that one walk over the recording tries.
+#[derive(Clone, Copy)]
+pub(super) enum Pass {
+    Kills,
+    PowerCuts(Losses),
 }
 
 /// The points that have one of `faults`, in rounds. The first round has the first point of each pattern of calls.
@@ -113,7 +131,79 @@ fn round_of(index: usize, count: usize) -> u32 {
     count.next_power_of_two().ilog2().saturating_sub(index.trailing_zeros()).div_ceil(2)
 }
 
+impl Pass {
+    /// Those with the fewest states come first, and those of ext4 before the others.
+    pub(super) fn all(disk: Disk) -> impl Iterator<Item = Self> {
+        let losses =
+            [Losses::Near, Losses::Far].into_iter().chain((disk == Disk::Posix).then_some(Losses::Posix));
+        [Self::Kills].into_iter().chain(losses.map(Self::PowerCuts))
+    }
+
+    pub(super) const fn fault(self) -> Fault {
+        match self {
+            Self::Kills => Fault::Kill,
+            Self::PowerCuts(_) => Fault::PowerCut,
+        }
+    }
+
+    pub(super) fn walk(self, baseline: &Baseline) -> Walk<'_> {
+        if matches!(self, Self::PowerCuts(Losses::Posix)) {
+            baseline.walk().on_posix()
+        } else {
+            baseline.walk()
+        }
+    }
+
+    /// The steps of those `points` that have crashes of this pass.
+    pub(super) fn steps(self, baseline: &Baseline, points: &[Point]) -> Vec<usize> {
+        let has_reach = |step: &usize| {
+            !matches!(self, Self::PowerCuts(Losses::Far))
+                || baseline.end.run.recording.reach(*step, true).is_some()
+        };
+        points
+            .iter()
+            .filter(|it| it.faults.contains(&self.fault()))
+            .map(|it| it.step)
+            .filter(has_reach)
+            .collect()
+    }
+
+    /// Advances the walk to `step`, and returns the crashes after that.
+    pub(super) fn crashes(self, baseline: &Baseline, walk: &mut Walk<'_>, step: usize) -> Vec<(Crash, Plan)> {
+        walk.advance(step);
+        let Self::PowerCuts(losses) = self else { return vec![(Crash::Kill { step }, Plan::KEEPS_ALL)] };
+        let crashes = (0..).map(|plan| Crash::PowerCut { step, losses, plan });
+        // The first plan loses nothing, and the near ones have had it.
+        crashes.zip(losses.plans(baseline, walk, step)).skip((losses != Losses::Near).into()).collect()
+    }
+}
+
+impl Losses {
+    /// The walk must be that of their pass, and must have reached `step`.
+    pub(super) fn plans(self, baseline: &Baseline, walk: &mut Walk<'_>, step: usize) -> Vec<Plan> {
+        let reach = baseline.end.run.recording.reach(step, self != Self::Near).unwrap_or(Reach::RECENT);
+        if self == Self::Posix {
+            walk.directory_plans(baseline.subject().top(), reach)
+        } else {
+            walk.plans(reach)
+        }
+    }
+
+    /// As in a replay line.
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Near => "near",
+            Self::Far => "far",
+            Self::Posix => "posix",
+        }
+    }
+}
+
 impl Crash {
+    pub(super) const fn needs_posix(self) -> bool {
+        matches!(self, Self::PowerCut { losses: Losses::Posix, .. })
+    }
+
     pub(super) const fn fault(self) -> Fault {
         match self {
             Self::Kill { .. } => Fault::Kill,
@@ -125,9 +215,13 @@ impl Crash {
     pub(super) fn parse(line: &str) -> Option<Self> {
         Some(match line.split(':').collect::<Vec<_>>()[..] {
             ["kill", step] => Self::Kill { step: step.parse().ok()? },
-            ["power_cut", step, reach @ ("near" | "far"), plan] => {
-                Self::PowerCut { step: step.parse().ok()?, is_far: reach == "far", plan: plan.parse().ok()? }
-            }
+            ["power_cut", step, name, plan] => Self::PowerCut {
+                step: step.parse().ok()?,
+                losses: [Losses::Near, Losses::Far, Losses::Posix]
+                    .into_iter()
+                    .find(|it| it.name() == name)?,
+                plan: plan.parse().ok()?,
+            },
             ["full_disk", blocks] => Self::FullDisk(Fill { blocks: blocks.parse().ok()?, failures: None }),
             ["full_disk", blocks, failures] => {
                 Self::FullDisk(Fill { blocks: blocks.parse().ok()?, failures: Some(failures.parse().ok()?) })
@@ -142,9 +236,7 @@ impl fmt::Display for Crash {
         write!(f, "{}:", self.fault().name())?;
         match *self {
             Self::Kill { step } => write!(f, "{step}"),
-            Self::PowerCut { step, is_far, plan } => {
-                write!(f, "{step}:{}:{plan}", if is_far { "far" } else { "near" })
-            }
+            Self::PowerCut { step, losses, plan } => write!(f, "{step}:{}:{plan}", losses.name()),
             Self::FullDisk(Fill { blocks, failures: None }) => write!(f, "{blocks}"),
             Self::FullDisk(Fill { blocks, failures: Some(failures) }) => write!(f, "{blocks}:{failures}"),
         }

@@ -64,7 +64,7 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
         } else {
             (0, "this run passes")
         };
-        (code, format!("{}\n{}{verdict}\n", finding.event(), finding.excuses().concat()))
+        (code, format!("{}\n{}{verdict}\n", finding.scene.event(), finding.excuses().concat()))
     };
     if let Some(directory) = &args.export {
         let is_new = |it: &&Path| *it != Path::new("") && it.symlink_metadata().is_err();

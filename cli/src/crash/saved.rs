@@ -26,8 +26,8 @@ pub(super) fn locate(baseline: &Baseline, saved: &Value, crash: Crash) -> (Crash
     let moved = |step: usize| indices[step.min(indices.len() - 1)];
     match crash {
         Crash::Kill { step } => (Crash::Kill { step: moved(step) }, change),
-        Crash::PowerCut { step, is_far, plan } => {
-            (Crash::PowerCut { step: moved(step), is_far, plan }, change)
+        Crash::PowerCut { step, losses, plan } => {
+            (Crash::PowerCut { step: moved(step), losses, plan }, change)
         }
         Crash::FullDisk(fill) => {
             let (fill, is_same) = fill_of_format_1(steps, fill);

@@ -12,8 +12,9 @@ use super::baseline::Baseline;
 use super::calls;
 use super::judge::Rejection;
 use super::mistake::{Evidence, Mistake};
-use super::node::{Aftermath, OUTPUTS};
-use super::points::Crash;
+use super::node::{Aftermath, NoVerdict, Node, OUTPUTS, Space};
+use super::points::{Crash, Pass};
+use crate::terminal::counted;
 
 #[derive(Clone)]
 pub(super) struct Scene<'a> {
@@ -22,6 +23,8 @@ pub(super) struct Scene<'a> {
     /// The index of the last step before the crash.
     pub(super) step: usize,
     pub(super) plan: Plan,
+    /// The directory whose unsynced entries the plan loses alone.
+    pub(super) lost_directory: Option<PathBuf>,
     pub(super) aftermath: Aftermath,
     /// The disk as the command saw it.
     pub(super) intact: Arc<Snapshot>,
@@ -35,29 +38,60 @@ pub(super) struct Suspect {
 }
 
 impl<'a> Scene<'a> {
+    /// The state after a crash, and for a kill or a power cut the walk that has led there. If the command has changed since
+    /// the search, this is the nearest crash that it still has.
+    pub(super) fn repeat(
+        baseline: &'a Baseline,
+        node: &Node,
+        crash: Crash,
+    ) -> Result<(Self, Option<Walk<'a>>), NoVerdict> {
+        let (step, pass) = match crash {
+            Crash::FullDisk(fill) => {
+                let aftermath = baseline.run_on_full_disk(node, Space::Until(fill))?;
+                return Ok((Self::of_full_disk(baseline, fill, aftermath), None));
+            }
+            Crash::Kill { step } => (step, Pass::Kills),
+            Crash::PowerCut { step, losses, .. } => (step, Pass::PowerCuts(losses)),
+        };
+        let last = baseline.end.run.last_step();
+        let step = (step..last).find(|it| !baseline.steps()[*it].is_amid_stores).unwrap_or(last);
+        let mut walk = pass.walk(baseline);
+        walk.advance(step);
+        let mut plan = Plan::KEEPS_ALL;
+        if let Crash::PowerCut { losses, plan: index, .. } = crash {
+            let plans = losses.plans(baseline, &mut walk, step);
+            plan = plans[index.min(plans.len() - 1)];
+        }
+        Ok((Self::of_kill(baseline, &walk, step).with_plan(&walk, crash, plan), Some(walk)))
+    }
+
     /// A kill after `step`, which the walk must have reached.
     pub(super) fn of_kill(baseline: &'a Baseline, walk: &Walk<'_>, step: usize) -> Self {
         let (run, intact) = (&baseline.end.run, Arc::new(walk.snapshot(Plan::KEEPS_ALL)));
         let aftermath =
             Aftermath { disk: Arc::clone(&intact), run: Arc::clone(run), moment: run.moment(step) };
-        Self { baseline, crash: Crash::Kill { step }, step, plan: Plan::KEEPS_ALL, aftermath, intact }
+        let crash = Crash::Kill { step };
+        Self { baseline, crash, step, plan: Plan::KEEPS_ALL, lost_directory: None, aftermath, intact }
     }
 
     pub(super) fn of_full_disk(baseline: &'a Baseline, fill: Fill, aftermath: Aftermath) -> Self {
         let (step, intact) = (aftermath.run.last_step(), Arc::clone(&aftermath.disk));
-        Self { baseline, crash: Crash::FullDisk(fill), step, plan: Plan::KEEPS_ALL, aftermath, intact }
+        let crash = Crash::FullDisk(fill);
+        Self { baseline, crash, step, plan: Plan::KEEPS_ALL, lost_directory: None, aftermath, intact }
     }
 
     /// Another crash after the same step.
     pub(super) fn with_plan(&self, walk: &Walk<'_>, crash: Crash, plan: Plan) -> Self {
         let disk =
             if plan == Plan::KEEPS_ALL { Arc::clone(&self.intact) } else { Arc::new(walk.snapshot(plan)) };
-        Self { crash, plan, aftermath: self.aftermath.with_disk(disk), ..self.clone() }
+        let lost_directory = walk.lost_directory(plan);
+        Self { crash, plan, lost_directory, aftermath: self.aftermath.with_disk(disk), ..self.clone() }
     }
 
     pub(super) fn without_losses(&self) -> Self {
         Self {
             plan: Plan::KEEPS_ALL,
+            lost_directory: None,
             aftermath: self.aftermath.with_disk(Arc::clone(&self.intact)),
             ..self.clone()
         }
@@ -174,5 +208,61 @@ impl<'a> Scene<'a> {
         let steps = &self.aftermath.run.recording.steps;
         let failed = steps.iter().find(|step| calls::has_failed(step))?;
         steps.iter().rfind(|step| step.file == failed.file).map(|step| &*step.path)
+    }
+
+    /// The fault, in words.
+    pub(super) fn event(&self) -> String {
+        let (subject, run) = (self.baseline.subject(), &self.aftermath.run);
+        let call = calls::describe(&run.recording.steps[self.step], subject);
+        match (self.crash, &self.lost_directory) {
+            (Crash::Kill { .. }, _) => format!("the command is killed after {call}"),
+            (Crash::PowerCut { .. }, None) => format!("the power is cut after {call}"),
+            (Crash::PowerCut { .. }, Some(lost)) => {
+                format!(
+                    "the power is cut after {call}, and {}/ loses its unsynced entries",
+                    subject.show(lost)
+                )
+            }
+            (Crash::FullDisk(fill), _) => {
+                let failed = run.recording.steps.iter().find(|step| calls::has_failed(step));
+                let path = failed.map_or_else(|| "no file".to_owned(), |step| subject.show(&step.path));
+                format!(
+                    "the disk gets full in a write to {path}, {}and the command {}",
+                    if fill.failures.is_some() { "space comes back, " } else { "" },
+                    run.ending()
+                )
+            }
+        }
+    }
+
+    /// A file in this state, in words.
+    pub(super) fn describe_file(&self, path: &Path) -> String {
+        let (state, new) = (self.state_of(path), self.baseline.new.get(path));
+        let has_check = self.baseline.check.is_some();
+        let bytes = |len: u64| counted(usize::try_from(len).unwrap_or(usize::MAX), "byte");
+        let words = match (state, new) {
+            (FileState::Missing, _) => "is missing".to_owned(),
+            _ if !self.has_lost_contents(path)
+                && has_check
+                && self.intact.attributes(path) != self.aftermath.disk.attributes(path) =>
+            {
+                "has an earlier mode, owner or time".to_owned()
+            }
+            (_, None) if self.has_lost_contents(path) && !self.intact.contains(path) => {
+                "is back because its removal or rename is lost".to_owned()
+            }
+            _ if self.baseline.old.get(path) == Some(&state) => "has its old contents".to_owned(),
+            _ if new == Some(&state) => "has its new contents".to_owned(),
+            _ if self.baseline.is_version(path, state) => "has an earlier version".to_owned(),
+            (FileState::File { len: 0, .. }, _) => "is empty".to_owned(),
+            (FileState::File { len, hash: 0 }, _) => format!("has {} of zeros", bytes(len)),
+            (FileState::File { len, .. }, Some(&FileState::File { len: whole, .. })) if len < whole => {
+                format!("is short: it has {len} of {}", bytes(whole))
+            }
+            (_, None) if self.has_lost_contents(path) => "lacks unsynced writes".to_owned(),
+            (_, None) if has_check => "is left behind".to_owned(),
+            _ => "has neither its old nor its new contents".to_owned(),
+        };
+        format!("{} {words}", self.baseline.subject().show(path))
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::args::Fault;
+use crate::args::{Disk, Fault};
 use crate::terminal::counted;
 
 #[derive(Clone, Debug, Serialize)]
@@ -12,6 +12,7 @@ pub(crate) struct CrashSummary {
     /// In the syntax of the shell.
     pub(crate) command: String,
     pub(crate) check: Option<String>,
+    pub(crate) disk: Disk,
     /// Number of points that have met all their faults.
     pub(crate) points: usize,
     pub(crate) points_left: usize,
@@ -49,6 +50,14 @@ impl CrashSummary {
             (self.points_left > 0).then(|| format!(", with {} left", counted(self.points_left, "point"))),
         );
         parts.concat()
+    }
+
+    /// The disks for which a pass holds, in words.
+    pub(super) const fn model(&self) -> &'static str {
+        match self.disk {
+            Disk::Ext4 => "on ext4",
+            Disk::Posix => "on ext4 and on the POSIX disk",
+        }
     }
 
     /// Replaces the table of faults.

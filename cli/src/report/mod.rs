@@ -272,7 +272,7 @@ impl Report {
             Verdict::Failed => ("FAILED", format!("{} of {runs}", self.failed_runs)),
             Verdict::Passed => {
                 if let Some(crash) = &self.crash {
-                    return ("PASSED", format!("{runs}. In each state on ext4, {}", crash.rule));
+                    return ("PASSED", format!("{runs}. In each state {}, {}", crash.model(), crash.rule));
                 }
                 if let Some(micros) = self.evidence.delay_micros {
                     let delayed: usize =

@@ -188,7 +188,7 @@ fn resolved(path: &Path) -> Result<PathBuf> {
 }
 
 /// A word for the shell. Bytes that are no UTF-8 come from `printf`, so that the text fits into JSON.
-fn quoted(word: &OsStr) -> String {
+pub(crate) fn quoted(word: &OsStr) -> String {
     let mut text = String::new();
     for chunk in word.as_bytes().utf8_chunks() {
         text += &shlex::try_quote(chunk.valid()).expect("an argument must have no zero byte");

@@ -18,9 +18,9 @@ commit() {
 }
 "#;
 /// Another file, which the command saves correctly.
-const ATOMIC: &str = "echo new >next; sync next; mv next other; sync .";
+pub(crate) const ATOMIC: &str = "echo new >next; sync next; mv next other; sync .";
 
-fn project() -> Result<Project, samestep_test_support::Missing> {
+pub(crate) fn project() -> Result<Project, samestep_test_support::Missing> {
     let project = directory()?;
     project.write("other", "old\n");
     project.write("log", "first\n");
@@ -28,7 +28,7 @@ fn project() -> Result<Project, samestep_test_support::Missing> {
 }
 
 #[track_caller]
-fn search(project: &Project, command: &str, code: i32, text: &str) -> String {
+pub(crate) fn search(project: &Project, command: &str, code: i32, text: &str) -> String {
     project.script("save", command);
     println!("{command}");
     project.expect("crash --report report.json ./save", code, text)
@@ -82,9 +82,70 @@ fn a_run_that_survives_does_not_excuse_lost_data() {
             3,
             "from nothing",
         ),
-        (&format!("cat data; echo new >data; {ATOMIC}"), 0, "their new contents: other\n"),
     ] {
         search(&project, command, code, text);
+    }
+}
+
+#[test]
+fn an_unrelated_file_turns_no_doubt_into_a_pass() {
+    let project = require!(project());
+    let saves_error =
+        "echo 1 >output && result=ok || result='no space'; echo $result >next; sync next; mv next data";
+    for (command, text) in [
+        (
+            "cat data; echo new >data",
+            "after open(data, O_TRUNC), data is empty, and the next run does not show",
+        ),
+        ("echo new >data", "overwrites without reading them: data"),
+        ("cat data; date +%s%N >data", "whose contents differ in each run"),
+        (&format!("{saves_error}; [ \"$result\" = ok ]"), "the disk gets full in a write to output"),
+    ] {
+        let text = search(&project, &format!("{command}; {ATOMIC}"), 3, text);
+        assert!(text.contains("--check './save; grep -q TEXT data'"), "{text}");
+    }
+    // A file without earlier contents has lost nothing.
+    project.write("data", "");
+    search(&project, &format!("cat data; printf a >data; echo b >>data; {ATOMIC}"), 0, "from nothing: data");
+}
+
+#[test]
+fn a_restore_from_a_durable_copy_is_a_repair_without_a_read() {
+    let project = require!(project());
+    for (sync, code, text) in [("sync", 0, "the next run repairs them: data"), ("true", 1, "power cut: data")]
+    {
+        let command = format!(
+            "if [ -e copy ]; then mv copy data; sync .; fi
+            cp data next; {sync} next; mv next copy; sync .
+            line=$(cat copy); echo $line+ >data; sync data; rm copy; sync ."
+        );
+        search(&project, &command, code, text);
+    }
+    // This run needs the rest of the file, which it does not read either.
+    project.write("data", &"o".repeat(20_000));
+    search(
+        &project,
+        "yes | dd of=data bs=4096 count=3 iflag=fullblock conv=notrunc,fsync",
+        1,
+        "recovers nothing",
+    );
+}
+
+#[test]
+fn a_file_that_grows_and_is_then_overwritten_gets_no_remedy_for_a_log() {
+    let project = require!(project());
+    // The append crosses the end of a block, so that each fault can tear it.
+    project.write("data", &format!("{}\n", "o".repeat(4090)));
+    let grow = r#"[ -z "$(tail -c 1 data)" ]; printf 0123456789 >>data; echo >>data; sync data"#;
+    for faults in ["power_cut,full_disk", "kill,full_disk", "kill,power_cut"] {
+        for check in ["", "--check 'tail -c 1 data | grep -qvz [0-9]'"] {
+            for (ending, is_log) in [("", true), ("printf n 1<>data", false)] {
+                project.script("save", &format!("{grow}; {ending}"));
+                let text =
+                    project.expect(&format!("crash --without {faults} {check} ./save"), 1, "cause 1 of 1");
+                assert_eq!(text.contains("drop a broken end"), is_log, "{faults} {check} {ending}: {text}");
+            }
+        }
     }
 }
 
@@ -159,10 +220,14 @@ fn a_leftover_that_misleads_the_next_run_is_no_pass() {
         (
             format!("[ ! -e next ] || mv next data; sed s/old/new/ data >next; {save}"),
             3,
-            "gives data other contents",
+            "leaves data with other contents",
         ),
-        (format!("sed s/old/new/ data >>next; {save}"), 3, "leaves next, and the next run then gives data"),
-        (format!("[ ! -e dirty ] || : >log; : >dirty; echo 1 >next; {save}; rm dirty"), 3, "gives log other"),
+        (format!("sed s/old/new/ data >>next; {save}"), 3, "the next run leaves data with"),
+        (
+            format!("[ ! -e dirty ] || : >log; : >dirty; echo 1 >next; {save}; rm dirty"),
+            3,
+            "leaves log with other",
+        ),
         (
             format!("mkdir lock; echo 1 >next; {save}; rmdir lock"),
             0,
@@ -178,8 +243,8 @@ fn a_leftover_that_misleads_the_next_run_is_no_pass() {
         (format!("sed s/old/new/ data >next || echo '# nothing' >next; {save}"), 1, "full disk: data"),
         (
             format!("cat data >/dev/null; seq 2000 >next || :; date +%s%N >>next || :; {save}"),
-            1,
-            "full disk: data",
+            3,
+            "if the disk gets full in a write to next",
         ),
     ] {
         search(&project, &command, code, text);

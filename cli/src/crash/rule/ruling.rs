@@ -43,6 +43,8 @@ pub(in crate::crash) enum Gap {
     Append { is_read: bool },
     /// The next run makes it again, but needs none of its old contents.
     Rebuilt,
+    /// The next run overwrites it without reading it, but the command also saves another file.
+    Overwritten,
     /// It is a store, and recovers to a version between two of its transactions.
     Commits,
     /// The next run accepts it, and it differs in each run.
@@ -80,6 +82,17 @@ impl Gap {
         self != Self::LaterVersion
     }
 
+    /// Whether such a file may have lost its data, so that no search can pass. The file had these `old` contents.
+    pub(in crate::crash) const fn forbids_pass(self, old: Option<&FileState>) -> bool {
+        match self {
+            Self::Overwritten => true,
+            Self::Rebuilt | Self::Varies | Self::SavedWithError => {
+                matches!(old, Some(FileState::File { len: 1.., .. }))
+            }
+            Self::Append { .. } | Self::Commits | Self::LaterVersion => false,
+        }
+    }
+
     /// The text of a note about these `files`.
     pub(in crate::crash) fn describe(self, files: &str) -> String {
         match self {
@@ -87,6 +100,10 @@ impl Gap {
             Self::Rebuilt => format!(
                 "the files that a crash can destroy, and that the next run makes from nothing: {files}. \
                  That is harmless for a cache, but loses any other data in them"
+            ),
+            Self::Overwritten => format!(
+                "the files that a crash can destroy, and that the next run overwrites without reading them: {files}. \
+                 That is harmless for a lock or a backup, but loses any other data in them"
             ),
             Self::Commits => format!(
                 "the versions of {files} between the command's transactions. Use --check to test their contents"

@@ -25,7 +25,7 @@ pub(in crate::crash) fn unknown_and_wrong_files(scene: &Scene<'_>) -> (Vec<(Path
 
 /// After a failed write, a command can save its error. If space comes back, it can also skip an update or save
 /// a later date. The run without faults has no such version. Any other difference comes from the data that the write has lost.
-fn gap_of_version(scene: &Scene<'_>, path: &Path) -> Option<Gap> {
+pub(super) fn gap_of_version(scene: &Scene<'_>, path: &Path) -> Option<Gap> {
     let Crash::FullDisk(fill) = scene.crash else { return None };
     let (steps, state) = (&scene.aftermath.run.recording.steps, scene.state_of(path));
     let history = calls::history(steps, path);

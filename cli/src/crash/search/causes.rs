@@ -37,8 +37,8 @@ pub(super) struct Cause {
     pub(super) state_counts: BTreeMap<Fault, usize>,
 }
 
-/// The best example has the worst effect. A failed check is always the worst.
-type Rank = (Harm, Tail);
+/// The best example does not need the POSIX model, and has the worst effect. A failed check is always the worst.
+type Rank = (bool, Harm, Tail);
 /// Among those, it has the fewest losses, then a remedy, and then the most common fault.
 pub(super) type Tail = (usize, bool, Fault);
 
@@ -56,7 +56,8 @@ impl Causes {
         let key = key_of(baseline, suspect);
         let file = suspect.map(|it| baseline.subject().show(&it.path));
         let has_no_remedy = suspect.is_none_or(|it| it.mistake.is_none());
-        let rank = (harm, (culprit.losses.unwrap_or(usize::MAX), has_no_remedy, crash.fault()));
+        let tail = (culprit.losses.unwrap_or(usize::MAX), has_no_remedy, crash.fault());
+        let rank = (crash.needs_posix(), harm, tail);
         let repeat = || {
             Finding::new(baseline, &Node { deadline: None, ..node.clone() }, crash, file.as_deref())?.story()
         };

@@ -24,8 +24,8 @@ use crate::crash::scene::{Scene, Suspect};
 pub(super) struct Comparison {
     /// The files that a next run has repaired in some state.
     pub(super) repaired: BTreeSet<PathBuf>,
-    /// The first leftover on which the next run fails, in words.
-    pub(super) blocked: Option<String>,
+    /// The first file with a gap that forbids a pass, and the crash that has shown it.
+    pub(super) doubtful: Option<(PathBuf, Crash)>,
     pub(super) gaps: BTreeMap<Gap, BTreeSet<PathBuf>>,
     /// By the digest of the compared files.
     seen: BTreeMap<(Fault, u64), Seen>,
@@ -92,8 +92,12 @@ impl Results<'_> {
     ) -> Result<(), NoVerdict> {
         let (baseline, fault, state) = (self.baseline, crash.fault(), walk.state_of(COMPARED, plan));
         let lost_count = state.files.iter().zip(&intact.files).filter(|(left, seen)| left != seen).count();
-        let losses =
-            (lost_count + usize::from(plan.loses_metadata())).max(usize::from(plan != Plan::KEEPS_ALL));
+        // Any later state of ext4 is a better example than one of the POSIX model.
+        let losses = if crash.needs_posix() {
+            usize::MAX
+        } else {
+            (lost_count + usize::from(plan.loses_metadata())).max(usize::from(plan != Plan::KEEPS_ALL))
+        };
         let earlier = self.comparison.seen.get(&(fault, state.digest)).cloned();
         let is_open = |(index, file): &(usize, &FileState)| match &earlier {
             Some(earlier) => earlier.excused.contains(index),
@@ -137,7 +141,7 @@ impl Results<'_> {
             };
             let suspect = Suspect { path: path.clone(), mistake: evidence.mistake() };
             let mut wrong = Wrong { suspect, form: kind.form, is_lost: kind.is_lost, ruling: None };
-            if self.needs_run(&wrong, losses, fault) {
+            if self.needs_run(&wrong, losses, crash) {
                 let scene = scene
                     .get_or_insert_with(|| Scene::of_kill(baseline, walk, step).with_plan(walk, crash, plan));
                 wrong.ruling = Some(rule::judge(scene, &self.judge.node, path)?);
@@ -167,7 +171,7 @@ impl Results<'_> {
                 continue;
             }
             let mut wrong = Wrong { suspect: scene.examine(path, None), form, is_lost: false, ruling: None };
-            if self.needs_run(&wrong, 0, Fault::FullDisk) {
+            if self.needs_run(&wrong, 0, scene.crash) {
                 wrong.ruling = Some(rule::judge(scene, &self.judge.node, path)?);
             }
             bad_count += usize::from(matches!(wrong.ruling, None | Some(Ruling::Bad(_))));
@@ -189,7 +193,7 @@ impl Results<'_> {
             {
                 continue;
             }
-            if !self.needs_run(&wrong, 0, crash.fault()) {
+            if !self.needs_run(&wrong, 0, crash) {
                 wrong.ruling = None;
             }
             causes.extend(self.take_wrong(crash, wrong, 0)?);
@@ -198,10 +202,18 @@ impl Results<'_> {
         Ok(())
     }
 
+    /// Notes that the rule cannot judge a file after this crash.
+    pub(super) fn add_gap(&mut self, crash: Crash, gap: Gap, path: PathBuf) {
+        if gap.forbids_pass(self.baseline.old.get(&path)) {
+            self.comparison.doubtful.get_or_insert_with(|| (path.clone(), crash));
+        }
+        self.comparison.gaps.entry(gap).or_default().insert(path);
+    }
+
     /// Whether a next run can give a new cause, or a better example of a known one.
-    fn needs_run(&self, wrong: &Wrong, losses: usize, fault: Fault) -> bool {
-        let (key, tail) = self.place_of(wrong, losses, fault);
-        self.causes.can_gain(&key, (Harm::Failure, tail))
+    fn needs_run(&self, wrong: &Wrong, losses: usize, crash: Crash) -> bool {
+        let (key, tail) = self.place_of(wrong, losses, crash.fault());
+        self.causes.can_gain(&key, (crash.needs_posix(), Harm::Failure, tail))
             && self.comparison.confirmed.get(&(key, wrong.form)).is_none_or(|best| tail < *best)
     }
 
@@ -228,7 +240,7 @@ impl Results<'_> {
                     let place = (suspect.path.clone(), crash.fault(), form, is_lost);
                     *self.comparison.runs_left.entry(place).or_insert(limit) -= 1;
                 }
-                self.comparison.gaps.entry(gap).or_default().insert(suspect.path);
+                self.add_gap(crash, gap, suspect.path);
                 return Ok(None);
             }
         };
@@ -252,6 +264,6 @@ const fn runs_max(gap: Gap) -> Option<usize> {
     match gap {
         Gap::Append { is_read: false } => Some(3),
         Gap::Append { is_read: true } | Gap::Commits | Gap::Varies => Some(32),
-        Gap::Rebuilt | Gap::SavedWithError | Gap::LaterVersion => None,
+        Gap::Rebuilt | Gap::Overwritten | Gap::SavedWithError | Gap::LaterVersion => None,
     }
 }

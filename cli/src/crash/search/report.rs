@@ -83,6 +83,7 @@ impl<'a> Reporter<'a> {
         report.crash = Some(CrashSummary {
             command: subject.shown_command(),
             check: subject.check.clone(),
+            disk: results.disk,
             points: results.points_tried,
             points_left: results.points_left,
             crashes: results.tallies.clone(),

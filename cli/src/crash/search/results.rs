@@ -8,7 +8,8 @@ use super::blame::{Blame, Culprit};
 use super::causes::{self, Causes, Key};
 use super::comparison::Comparison;
 use super::full_disk::Outcome;
-use crate::args::Fault;
+use super::restarts::Restarts;
+use crate::args::{Disk, Fault};
 use crate::crash::baseline::Baseline;
 use crate::crash::judge::{Judge, Verdict};
 use crate::crash::node::{NoVerdict, Node, Space, Symptom, TIME_MAX};
@@ -20,6 +21,7 @@ use crate::terminal::note;
 
 pub(super) struct Results<'a> {
     pub(super) baseline: &'a Baseline,
+    pub(super) disk: Disk,
     pub(super) judge: Judge<'a>,
     pub(super) tallies: BTreeMap<Fault, Tally>,
     pub(super) causes: Causes,
@@ -31,12 +33,14 @@ pub(super) struct Results<'a> {
     /// The causes for which the check has not ended within the longest limit.
     hangs: BTreeSet<Key>,
     pub(super) comparison: Comparison,
+    pub(super) restarts: Restarts,
 }
 
 impl<'a> Results<'a> {
-    pub(super) fn new(baseline: &'a Baseline, node: Node) -> Self {
+    pub(super) fn new(baseline: &'a Baseline, node: Node, disk: Disk) -> Self {
         Self {
             baseline,
+            disk,
             judge: Judge::new(baseline, node),
             tallies: BTreeMap::new(),
             causes: Causes::default(),
@@ -46,6 +50,7 @@ impl<'a> Results<'a> {
             blame: Blame::default(),
             hangs: BTreeSet::new(),
             comparison: Comparison::default(),
+            restarts: Restarts::default(),
         }
     }
 
@@ -81,7 +86,7 @@ impl<'a> Results<'a> {
             Outcome::Checked { coverage, symptom, suspects } => (coverage, symptom, suspects),
             Outcome::Compared { unknown, wrong } => {
                 for (path, gap) in unknown {
-                    self.comparison.gaps.entry(gap).or_default().insert(path);
+                    self.add_gap(crash, gap, path);
                 }
                 return self.take_wrong_files(crash, wrong);
             }

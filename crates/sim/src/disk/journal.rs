@@ -319,7 +319,9 @@ impl Disk {
                 }
             }
         }
-        if entry_count == tree.change_count() {
+        if let Some(directory) = plan.lost_directory {
+            tree.lose_entries_of(directory);
+        } else if entry_count == tree.change_count() {
             tree.commit();
             tree.release_all();
         } else {

@@ -7,7 +7,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::states::{Scope, States};
 use super::{CrashKind, Survivor};
@@ -27,18 +27,20 @@ pub struct Plan {
     /// The fate of all files but the exception.
     pub(super) fate: Fate,
     pub(super) exception: Option<(InodeId, Fate)>,
+    /// A directory that loses all its unsynced entries, on a disk without a journal.
+    pub(in crate::disk) lost_directory: Option<InodeId>,
 }
 
 /// The unsynced changes that the plans of one point lose alone.
 #[derive(Clone, Copy, Debug)]
 pub struct Reach {
-    /// Number of the dirty files that were used last.
+    /// Number of the dirty files, or directories, that were used last.
     pub(in crate::disk) files: usize,
     /// Number of the last writes to each.
     pub(in crate::disk) writes: usize,
     /// Number of the last changes of metadata. Unless it is 0, one more plan loses all of them.
     pub(in crate::disk) records: usize,
-    /// A file to which the first two limits do not apply.
+    /// A file or a directory to which the first two limits do not apply.
     pub(in crate::disk) whole_file: Option<InodeId>,
 }
 
@@ -57,11 +59,11 @@ impl Reach {
 impl Plan {
     /// The files are as after a kill.
     pub const KEEPS_ALL: Self =
-        Self { lost_records: 0, loses_times: false, fate: Fate::Kept, exception: None };
+        Self { lost_records: 0, loses_times: false, fate: Fate::Kept, exception: None, lost_directory: None };
 
     /// Whether directory entries, modes, times or lengths are rolled back.
     pub const fn loses_metadata(self) -> bool {
-        self.lost_records > 0 || self.loses_times
+        self.lost_records > 0 || self.loses_times || self.lost_directory.is_some()
     }
 
     /// Makes the surviving data of each file durable, and drops the rest.
@@ -135,6 +137,18 @@ impl Disk {
             plans.push(Plan { loses_times: true, ..Plan::KEEPS_ALL });
         }
         plans
+    }
+
+    /// The plans in which one directory loses its unsynced entries, and all else survives. Only `top` and the directories
+    /// below it take part.
+    pub(super) fn directory_plans(&self, top: &Path, reach: Reach) -> Vec<Plan> {
+        let inside = self.tree.below(top).into_iter().map(|(_, inode)| inode);
+        let mut unseen: BTreeSet<InodeId> = inside.chain(self.tree.peek(top)).collect();
+        let changed = self.tree.changed_directories().rev().filter(|inode| unseen.remove(inode));
+        let chosen =
+            changed.enumerate().filter(|(age, inode)| *age < reach.files || reach.whole_file == Some(*inode));
+        let plans = chosen.map(|(_, inode)| Plan { lost_directory: Some(inode), ..Plan::KEEPS_ALL });
+        [Plan::KEEPS_ALL].into_iter().chain(plans).collect()
     }
 
     /// A copy of the files after this power cut.

@@ -62,8 +62,8 @@ type Fates = BTreeMap<Fate, FileState>;
 /// The scope after the loss of some metadata.
 #[derive(Debug)]
 struct View {
-    /// The `lost_records` and `loses_times` of its plans.
-    losses: (usize, bool),
+    /// The `lost_records`, `loses_times` and `lost_directory` of its plans.
+    losses: (usize, bool, Option<InodeId>),
     /// See [`Disk::rolled_back`]. `None` if nothing is lost.
     copy: Option<(Tree, BTreeSet<InodeId>)>,
     /// Each has a hash of its path and its mode.
@@ -145,7 +145,7 @@ impl States {
     }
 
     fn take_view(&mut self, disk: &Disk, plan: Plan) -> View {
-        let losses = (plan.lost_records, plan.loses_times);
+        let losses = (plan.lost_records, plan.loses_times, plan.lost_directory);
         self.view.take().filter(|view| view.losses == losses).unwrap_or_else(|| {
             let copy = plan.loses_metadata().then(|| disk.rolled_back(plan));
             let tree = copy.as_ref().map_or(&disk.tree, |(tree, _)| tree);

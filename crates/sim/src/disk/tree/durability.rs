@@ -38,6 +38,11 @@ impl Change {
         self.exchange.is_some() && self.exchange == other.exchange
     }
 
+    /// The directories whose entries it changes.
+    fn directories(&self) -> impl DoubleEndedIterator<Item = InodeId> {
+        self.from.iter().chain(&self.to).map(|(dir, _)| *dir)
+    }
+
     /// Whether the change adds a name to `dir`.
     fn is_to(&self, dir: InodeId) -> bool {
         self.to.as_ref().is_some_and(|(to, _)| *to == dir)
@@ -49,9 +54,8 @@ impl Tree {
     pub(in crate::disk) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
         let synced = self.find(path)?;
         self.entries(synced)?;
-        let is_in = |name: &Option<Name>| name.as_ref().is_some_and(|(dir, _)| *dir == synced);
         let changes = std::mem::take(&mut self.changes);
-        let is_synced = changes.iter().map(|change| is_in(&change.from) || is_in(&change.to)).collect();
+        let is_synced = changes.iter().map(|change| change.directories().any(|dir| dir == synced)).collect();
         let named = self.durable_dirs();
         for (change, is_synced) in with_dependencies(changes, is_synced, &named) {
             if is_synced {
@@ -145,6 +149,18 @@ impl Tree {
         others.sort();
         others.dedup();
         others
+    }
+
+    /// The directories of the changes that are not durable, oldest first, and with repetitions.
+    pub(in crate::disk) fn changed_directories(&self) -> impl DoubleEndedIterator<Item = InodeId> {
+        self.changes.iter().flat_map(Change::directories)
+    }
+
+    /// Applies a power cut that loses the changes of this directory, apart from those that a change of another one needs.
+    pub(in crate::disk) fn lose_entries_of(&mut self, lost: InodeId) {
+        let is_kept = |change: &Change| change.directories().all(|dir| dir != lost);
+        let mut kept = self.changes.iter().map(is_kept).collect::<Vec<_>>().into_iter();
+        self.crash(|| kept.next() == Some(true));
     }
 
     /// Whether a power cut could leave an entry with this name.

@@ -80,7 +80,18 @@ impl Snapshot {
     /// A copy without this file.
     #[must_use]
     pub fn without_file(&self, path: &Path) -> Self {
-        self.with_files_of(&Self(Tree::new(SECTOR_BYTES, self.0.now)), [path])
+        self.without_entries(&BTreeSet::from([path.to_owned()]))
+    }
+
+    /// A copy without these entries. A directory stays if it has others.
+    #[must_use]
+    pub fn without_entries(&self, paths: &BTreeSet<PathBuf>) -> Self {
+        let mut tree = self.0.clone();
+        for path in paths.iter().rev() {
+            let _unless_needed = tree.remove(path).or_else(|_| tree.remove_dir(path));
+        }
+        tree.commit();
+        Self(tree)
     }
 
     /// A copy in which this file is empty, if it exists.

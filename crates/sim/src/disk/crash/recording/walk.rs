@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::snapshot::Snapshot;
 use super::{Event, Recording, SECTOR_BYTES};
@@ -49,6 +49,15 @@ impl<'a> Walk<'a> {
         let mut states = States::new(scope);
         states.has_times = has_times;
         self.states.push(states);
+        self
+    }
+
+    /// Repeats the calls in the POSIX model, where only the sync of a directory makes its entries durable. Must precede the
+    /// first step.
+    #[must_use]
+    pub fn on_posix(mut self) -> Self {
+        assert_eq!(self.event_count, 0, "a walk must not change its model on the way");
+        self.disk.journal = None;
         self
     }
 
@@ -104,7 +113,18 @@ impl<'a> Walk<'a> {
         plans
     }
 
-    /// The first scope after one of them.
+    /// The power cuts in which one directory of the tree at `top` loses its unsynced entries, after [`Plan::KEEPS_ALL`].
+    pub fn directory_plans(&self, top: &Path, reach: Reach) -> Vec<Plan> {
+        assert!(self.disk.journal.is_none(), "a journal keeps the order of all directories");
+        self.disk.directory_plans(top, reach)
+    }
+
+    /// The path of the directory whose entries a plan loses.
+    pub fn lost_directory(&self, plan: Plan) -> Option<PathBuf> {
+        plan.lost_directory.map(|inode| self.disk.tree.path_of(inode))
+    }
+
+    /// The first scope after a power cut.
     pub fn state(&mut self, plan: Plan) -> State {
         self.state_of(0, plan)
     }

@@ -1,0 +1,89 @@
+//! The second half of the default rule: after any crash, the next run leaves all files as it does without one.
+//!
+//! This notices a loss that no single file shows, such as a pointer to a missing file, or one half of a change of two files.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use samestep_sim::crash::{FileState, Snapshot};
+
+use super::versions::gap_of_version;
+use super::{failure_of, may_differ_by_chance, victim_of};
+use crate::crash::baseline::Baseline;
+use crate::crash::next_run::NextRun;
+use crate::crash::node::{NoVerdict, Node};
+use crate::crash::scene::Scene;
+
+/// The runs without faults, with which the next run after each crash is compared.
+pub(in crate::crash) struct Restart<'a> {
+    baseline: &'a Baseline,
+    node: &'a Node,
+    /// The run on the result of the first one.
+    second: Arc<NextRun>,
+    /// The first one again, at the time and with the random numbers of a next run.
+    repeated: Arc<NextRun>,
+}
+
+/// The ways in which the next run on one state differs from those runs.
+pub(in crate::crash) struct Outcome {
+    /// The temporary files on which the run fails, and the way in which it ends. The rest is from a run without them.
+    pub(in crate::crash) block: Option<(BTreeSet<PathBuf>, String)>,
+    pub(in crate::crash) difference: Option<Difference>,
+}
+
+pub(in crate::crash) enum Difference {
+    /// With the way in which it ends.
+    Fails(String),
+    /// It leaves this file with other contents. It may also end with the error of a run whose work is already done.
+    Leaves(PathBuf, Option<String>),
+}
+
+impl<'a> Restart<'a> {
+    pub(in crate::crash) fn new(baseline: &'a Baseline, node: &'a Node) -> Result<Self, NoVerdict> {
+        let run = |disk| baseline.next_runs.on(node, &baseline.end.run, disk);
+        let before = Arc::new(baseline.end.run.recording.before.clone());
+        Ok(Self { baseline, node, second: run(&baseline.end.disk)?, repeated: run(&before)? })
+    }
+
+    /// Runs the command on the state of `scene`, and compares the `checked` files after that.
+    pub(in crate::crash) fn judge(&self, scene: &Scene<'_>, checked: &[&Path]) -> Result<Outcome, NoVerdict> {
+        let Baseline { old, new, .. } = self.baseline;
+        let (disk, before) = (&scene.aftermath.disk, &scene.aftermath.run.recording.before);
+        let mut next = self.run(disk)?;
+        let mut block = None;
+        if let Some(symptom) = failure_of(&next, &self.second) {
+            let ending = symptom.message.clone();
+            let is_temporary =
+                |it: &PathBuf| !old.contains_key(it) && !new.contains_key(it) && !before.contains(it);
+            let left = disk.paths(self.baseline.subject().top()).filter(is_temporary).collect();
+            next = self.run(&Arc::new(disk.without_entries(&left)))?;
+            if failure_of(&next, &self.second).is_some() {
+                return Ok(Outcome { block: None, difference: Some(Difference::Fails(ending)) });
+            }
+            block = Some((left, ending));
+        }
+        let unusual = checked.iter().copied().find(|path| !self.is_usual(scene, &next, path));
+        let path = unusual.or_else(|| victim_of(self.baseline, &next, &self.second).map(PathBuf::as_path));
+        let ending = next.symptom.as_ref().map(|it| it.message.clone());
+        Ok(Outcome { block, difference: path.map(|it| Difference::Leaves(it.to_owned(), ending)) })
+    }
+
+    /// Whether the `next` run leaves a file as one or two runs without faults do.
+    fn is_usual(&self, scene: &Scene<'_>, next: &NextRun, path: &Path) -> bool {
+        let Baseline { old, new, end, .. } = self.baseline;
+        let (state, new) = (scene.state_of(path), new[path]);
+        let file = next.touched_file(path).unwrap_or(state);
+        let repeated = self.repeated.file(&end.run.recording.before, path);
+        // No run without faults begins with a version from in between, so none can be compared.
+        let is_between = ![*old.get(path).unwrap_or(&FileState::Missing), new].contains(&state)
+            && (self.baseline.is_version(path, state) || gap_of_version(scene, path).is_some());
+        [new, repeated, self.second.file(&end.disk, path)].contains(&file)
+            || is_between
+            || file != state && may_differ_by_chance(file, [new, repeated])
+    }
+
+    fn run(&self, disk: &Arc<Snapshot>) -> Result<Arc<NextRun>, NoVerdict> {
+        self.baseline.next_runs.on(self.node, &self.baseline.end.run, disk)
+    }
+}

@@ -1,0 +1,76 @@
+//! Before `samestep crash` passes without a check, the next run on each state must leave the usual files.
+
+use samestep_test_support::require;
+
+use crate::crash_rule::{project, search};
+
+/// Adds a line to a file correctly.
+const ADD: &str = r#"add() { { cat $1; echo $2; } | sort -u >next; sync next; mv next $1; sync .; }"#;
+
+#[test]
+fn each_fault_shows_a_change_that_no_run_completes() {
+    let project = require!(project());
+    for faults in ["power_cut,full_disk", "kill,full_disk", "kill,power_cut"] {
+        for (order, code, text) in [
+            ("add data ann; add other ann", 3, "the next run leaves other with other contents"),
+            ("add other ann; add data ann", 0, "PASSED"),
+        ] {
+            project.script("save", &format!("{ADD}; if grep -q ann data; then exit 9; fi; {order}"));
+            project.expect(&format!("crash --without {faults} ./save"), code, text);
+        }
+    }
+}
+
+#[test]
+fn no_other_file_hides_such_a_change() {
+    let project = require!(project());
+    for (before, after) in
+        [("mkdir lock", "rmdir lock"), ("add log begun", "add log done"), ("date +%N >>log", "")]
+    {
+        let command =
+            format!("{ADD}; {before}\ngrep -q ann data || {{ add data ann; add other ann; }}\n{after}");
+        let text = search(&project, &command, 3, "the next run leaves other with other contents");
+        assert!(text.contains("--check './save; grep -q TEXT other'"), "{text}");
+    }
+}
+
+#[test]
+fn a_failure_of_the_next_run_is_a_warning_only_for_a_stale_lock() {
+    let project = require!(project());
+    project.write("part0", "0\n");
+    project.write("data", "0\n");
+    let store = |sync: &str| {
+        format!(
+            "old=$(cat data); grep -qx $old part$old; new=$((old + 1)); echo $new >part$new; {sync}
+            echo $new >next; sync next; mv next data; sync .; rm part$old"
+        )
+    };
+    search(&project, &store("sync part$new"), 0, "PASSED");
+    search(&project, &store(":"), 3, "the next run exits with code 1");
+    let locked = format!("mkdir -p locks; mkdir locks/own; {}; rm -r locks", store("sync part$new"));
+    search(&project, &locked, 0, "it leaves locks, locks/own, and the next run exits with code 1");
+    // No kill leaves this temporary file corrupt, so it is no lock.
+    let undo = format!(
+        "[ ! -e undo ] || grep -q . undo; echo 1 >copy; mv copy undo; {}; rm undo",
+        store("sync part$new")
+    );
+    search(&project, &undo, 3, "the next run exits with code 1");
+}
+
+#[test]
+fn a_pass_says_that_the_next_runs_have_reached_their_limit() {
+    let project = require!(project());
+    // The names have no digits, so each file has its own pattern of calls.
+    let names: Vec<String> =
+        ('a'..='z').flat_map(|one| ('a'..='e').map(move |two| format!("{one}{two}"))).collect();
+    for name in &names {
+        project.write(&format!("{name}/old"), "");
+    }
+    let leave = |names: &[String]| format!("for it in {}; do : >$it/mark; done", names.join(" "));
+    for (count, is_reached) in [(5, false), (names.len(), true)] {
+        let marks = leave(&names[..count]);
+        project.script("save", &format!("{ADD}; {marks}; add data new; rm */mark"));
+        let text = project.expect("crash --without power_cut,full_disk ./save", 0, "PASSED");
+        assert_eq!(text.contains("because at most 256 get one"), is_reached, "{text}");
+    }
+}
