@@ -57,6 +57,26 @@ fn a_reset_discards_the_bytes_that_wait_at_the_sender() {
     assert_eq!(simulate([client, server], "0"), ["Err(ConnectionReset), whole: false"]);
 }
 
+#[test]
+fn data_to_a_closed_socket_discards_the_bytes_that_wait_there() {
+    require!(crate::support());
+    let client = || {
+        thread::sleep(Duration::from_secs(1));
+        let mut stream = TcpStream::connect((ADDRESSES[1], 80)).unwrap();
+        thread::sleep(Duration::from_secs(1));
+        stream.write_all(b"too late").unwrap();
+        thread::sleep(Duration::from_secs(1));
+        let mut reply = Vec::new();
+        let end = stream.read_to_end(&mut reply).map_err(|error| error.kind());
+        println!("{end:?}, whole: {}", reply.len() == REPLY_BYTES);
+    };
+    let server = || {
+        let (mut stream, _) = TcpListener::bind((ADDRESSES[1], 80)).unwrap().accept().unwrap();
+        stream.write_all(&vec![0; REPLY_BYTES]).unwrap();
+    };
+    assert_eq!(simulate([client, server], "0"), ["Err(ConnectionReset), whole: false"]);
+}
+
 /// The lines of the client, and then those of the server.
 fn simulate(mains: [fn(); 2], first_seed: &str) -> Vec<String> {
     let world = SimWorld::new();

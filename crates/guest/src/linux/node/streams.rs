@@ -6,7 +6,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use samestep_provider_traits::simulator;
@@ -136,7 +136,7 @@ impl World {
                         let written = poll_fn(|cx| {
                             let is_late =
                                 std::mem::replace(&mut has_waited, true) && total > FIRST_WINDOW_BYTES;
-                            if is_late && outgoing.ends_with(|last| matches!(last, Operation::Reset)) {
+                            if is_late && is_reset(&outgoing, &*writer, cx) {
                                 return Poll::Ready(None);
                             }
                             write.as_mut().poll(cx).map(Some)
@@ -174,6 +174,13 @@ impl World {
         let receiver = Task::spawn(&self.providers, "receive bytes", receive);
         [Some(receiver), Some(Task::spawn(&self.providers, "send bytes", send))]
     }
+}
+
+/// Whether the program has reset the connection, or has closed it and the peer has sent bytes since.
+fn is_reset(outgoing: &Queue<Operation>, stream: &dyn TcpStream, cx: &mut Context<'_>) -> bool {
+    outgoing.ends_with(|last| matches!(last, Operation::Reset))
+        || outgoing.ends_with(|last| matches!(last, Operation::Close))
+            && matches!(stream.read(Vec::with_capacity(1)).as_mut().poll(cx), Poll::Ready((Ok(1..), _)))
 }
 
 const READ_BYTES: usize = 64 * 1024;
