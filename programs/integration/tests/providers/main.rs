@@ -73,17 +73,13 @@ fn compare<S: Step>(programs: u64) {
                     &runtimes.run(subject, steps, patience),
                 )
             };
-            if Difference::of(subject, &steps, &linux, &runtimes.run(subject, &steps, None)).is_none() {
-                continue;
-            }
-            let small = shrink(steps.clone(), |steps| differs(steps, None).is_some());
-            for steps in [&small, &steps] {
-                let mut differences = PATIENCES.iter().map(|patience| differs(steps, Some(*patience)));
-                if let Some(Some(difference)) =
-                    differences.try_fold(None, |_, difference| difference.map(Some))
-                {
-                    panic!("seed {seed}: {difference}");
-                }
+            let confirmed =
+                |steps: &[S]| PATIENCES.iter().try_fold(None, |_, it| differs(steps, Some(*it)).map(Some))?;
+            if Difference::of(subject, &steps, &linux, &runtimes.run(subject, &steps, None)).is_some()
+                && let Some(difference) = confirmed(&steps)
+            {
+                let small = shrink(steps.clone(), |steps| differs(steps, Some(PATIENCES[0])).is_some());
+                panic!("seed {seed}: {}", confirmed(&small).unwrap_or(difference));
             }
         }
     }
