@@ -232,7 +232,7 @@ impl Node {
     }
 
     fn shell(&self, script: &str, process_id_offset: u32) -> Program {
-        let Machine { binds, variables, user_id, .. } = &*self.machine;
+        let Machine { binds, variables, user_id, hard_links } = &*self.machine;
         let mount = |target: &PathBuf| Mount {
             target: target.clone(),
             remote: None,
@@ -242,6 +242,7 @@ impl Node {
         let service = Service {
             is_compose: true,
             binds: binds.clone().into_iter().collect(),
+            hard_links: Arc::clone(hard_links),
             mounts: self.subject.mounts.iter().map(mount).collect(),
             has_init: true,
             is_recorded: true,

@@ -96,7 +96,7 @@ impl Setup {
     pub(super) fn project(&self, program: &Program) -> Result<Project> {
         let mut subject = self.subject.clone();
         subject.shares.extend_from_slice(&program.shares);
-        let Machine { mut binds, variables, user_id, .. } = Machine::new(&subject)?;
+        let Machine { mut binds, variables, user_id, hard_links } = Machine::new(&subject)?;
         let texts = variables
             .into_iter()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
@@ -115,6 +115,7 @@ impl Setup {
             environment,
             mask: variables::mask(),
             binds,
+            hard_links,
             mount_points: subject.mounts,
             user_id,
             delay_max: self.delay,

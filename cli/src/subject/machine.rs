@@ -5,10 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::ffi::OsString;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File};
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 
 use samestep_guest::service::Bind;
 
@@ -22,10 +23,8 @@ pub(crate) struct Machine {
     pub(crate) hard_links: HardLinks,
 }
 
-/// The numbers of a device and of an inode on this machine.
-pub(crate) type Inode = (u64, u64);
-/// For each file with several names, its absolute paths in the directory.
-pub(crate) type HardLinks = BTreeMap<Inode, BTreeSet<PathBuf>>;
+/// For each file with several names in the directory, their absolute paths in order.
+type HardLinks = Arc<[Vec<PathBuf>]>;
 
 impl Machine {
     pub(crate) fn new(subject: &Subject) -> Result<Self> {
@@ -245,14 +244,9 @@ fn variables(subject: &Subject) -> BTreeMap<OsString, OsString> {
     variables
 }
 
-/// `None` unless this is a file with several names.
-pub(crate) fn shared_inode(metadata: &Metadata) -> Option<Inode> {
-    (metadata.is_file() && metadata.nlink() > 1).then(|| (metadata.dev(), metadata.ino()))
-}
-
 /// Refuses a directory above the limits. Returns the symbolic links that lead out of it, and its hard links.
 fn scan(subject: &Subject) -> Result<(Vec<PathBuf>, HardLinks)> {
-    let mut hard_links = HardLinks::new();
+    let mut names: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
     let (mut count, mut bytes, mut links) = (0, 0, Vec::new());
     let mut left = vec![subject.directory.clone()];
     while let Some(directory) = left.pop() {
@@ -270,8 +264,8 @@ fn scan(subject: &Subject) -> Result<(Vec<PathBuf>, HardLinks)> {
             }
             if metadata.is_dir() && !subject.hidden.contains(&entry.path()) {
                 left.push(entry.path());
-            } else if let Some(inode) = shared_inode(&metadata) {
-                hard_links.entry(inode).or_default().insert(entry.path());
+            } else if metadata.is_file() && metadata.nlink() > 1 {
+                names.entry((metadata.dev(), metadata.ino())).or_default().insert(entry.path());
             } else if metadata.is_symlink()
                 && entry.path().canonicalize().is_ok_and(|it| !it.starts_with(&subject.directory))
             {
@@ -280,7 +274,7 @@ fn scan(subject: &Subject) -> Result<(Vec<PathBuf>, HardLinks)> {
         }
     }
     links.sort_unstable();
-    Ok((links, hard_links))
+    Ok((links, names.into_values().filter(|it| it.len() > 1).map(Vec::from_iter).collect()))
 }
 
 const SYSTEM: [&str; 9] = ["/bin", "/etc", "/lib", "/lib64", "/nix", "/opt", "/sbin", "/snap", "/usr"];

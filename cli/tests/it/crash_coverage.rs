@@ -121,16 +121,17 @@ fn an_empty_file_is_no_version() {
 }
 
 #[test]
-fn a_write_to_an_existing_hard_link_is_inconclusive() {
-    let project = require!(directory());
+fn a_crash_affects_each_hard_link_in_the_directory() {
+    let (project, outside) = (require!(directory()), require!(directory()));
     fs::hard_link(project.path("data"), project.path("twin")).unwrap();
+    fs::hard_link(project.path("data"), outside.path("link")).unwrap();
     for (command, code, text) in [
-        ("echo new >data", 3, "its hard link twin"),
-        ("mv data moved; echo new >moved", 3, "its hard link twin"),
-        ("echo new >next; mv next data; echo more >>data", 0, "the hard links of these files"),
+        ("echo new >data", 1, "twin is empty"),
+        ("mv data moved; echo new >moved", 1, "twin is empty"),
+        ("echo new >next; mv next data; echo more >>data", 0, "the hard links of these files outside"),
     ] {
         project.script("save", command);
-        project.expect("crash --check 'cat data; grep -q . twin' ./save", code, text);
+        project.expect("crash --check 'ls; grep -q . twin' ./save", code, text);
     }
 }
 

@@ -1,4 +1,4 @@
-//! The times and the holes of files on a node of `samestep flaky` and `samestep crash`.
+//! The times, the hard links and the holes of files on a node of `samestep flaky` and `samestep crash`.
 
 use std::fs::{self, File};
 use std::process::Command;
@@ -22,6 +22,36 @@ fn own_files_have_their_exact_times() {
     project.expect("flaky --runs 1 --shrink 0 -- ./compare", 0, "PASSED");
     project.script("save", ": >>source/main; echo new >data");
     project.expect("crash --check 'cat data; ./compare' ./save", 0, "");
+}
+
+#[test]
+fn own_files_keep_their_hard_links() {
+    let status = "stat -c '%n %h %s %a' data one/twin two/twin; [ one/twin -ef two/twin ] && echo same";
+    for change in [
+        "echo more >>data",
+        "exec 3<two/twin; echo new >one/twin; cat <&3",
+        "chmod 600 two/twin",
+        "rm data; echo more >>two/twin",
+        "mv one moved; echo more >>data; mv moved one",
+        "ln data third; cp data next; mv next one/twin",
+    ] {
+        let project = require!(directory());
+        for directory in ["one", "two"] {
+            fs::create_dir(project.path(directory)).unwrap();
+            fs::hard_link(project.path("data"), project.path(directory).join("twin")).unwrap();
+        }
+        project.script(
+            "show",
+            &format!("set +e; exec 2>&1; {status}; {change}; {status}; cat one/twin two/twin"),
+        );
+        project.script("compare", "./show | diff - expected");
+        // Linux shows the expected lines in a copy that keeps the links.
+        let copy = "mkdir copy && cp -a data one two show copy && (cd copy && ./show) >expected; rm -r copy";
+        assert!(
+            Command::new("sh").args(["-c", copy]).current_dir(project.path("")).status().unwrap().success()
+        );
+        project.expect("flaky --runs 1 --shrink 0 -- ./compare", 0, "PASSED");
+    }
 }
 
 #[test]

@@ -16,6 +16,8 @@ pub struct Service {
     pub is_compose: bool,
     /// Entries that replace those of the root directory. Without such a directory, the root has only these.
     pub binds: Vec<(PathBuf, Bind)>,
+    /// The paths of each file of the binds that has several names. Other names of the machine's files are separate files.
+    pub hard_links: Arc<[Vec<PathBuf>]>,
     /// The innermost mount decides about a path.
     pub mounts: Vec<Mount>,
     /// The storage providers of the disks with [remote](Mount::remote) files. All nodes must have the same list.

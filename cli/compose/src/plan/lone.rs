@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use samestep_guest::service::{Bind, Mount};
@@ -28,6 +29,8 @@ pub struct LoneCommand {
     pub mask: Mask,
     /// All files.
     pub binds: BTreeMap<PathBuf, Bind>,
+    /// The paths of each of those files that has several names.
+    pub hard_links: Arc<[Vec<PathBuf>]>,
     /// The directories that are file systems of their own.
     pub mount_points: Vec<PathBuf>,
     /// The user.
@@ -94,6 +97,7 @@ impl LoneCommand {
             free_address: Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + 1),
             volumes: Vec::new(),
             delay_max: Some(self.delay_max),
+            hard_links: self.hard_links,
             _scratch: Scratch::default(),
         }
     }

@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use samestep_sim::command::{DiskFailure, HealthCheck, Policy, Restart, Role};
@@ -56,6 +57,8 @@ pub(crate) struct Plan {
     pub(crate) volumes: Vec<String>,
     /// Set for a [`LoneCommand`].
     pub(crate) delay_max: Option<Duration>,
+    /// See [`LoneCommand::hard_links`].
+    pub(crate) hard_links: Arc<[Vec<PathBuf>]>,
     _scratch: Scratch,
 }
 
@@ -116,6 +119,7 @@ impl Loader<'_> {
             pinned: file.pinned,
             volumes,
             delay_max: None,
+            hard_links: Arc::default(),
             _scratch: scratch,
         };
         for index in 0..plan.containers.len() {

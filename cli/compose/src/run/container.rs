@@ -117,6 +117,7 @@ impl Container {
             tracer,
             debugger: debugger.map(|it| it as _),
             binds: binds.into_iter().collect(),
+            hard_links: Arc::clone(&self.system.plan.hard_links),
             mounts,
             remote_disks: disks.map(|disk| Rc::new(disk) as Rc<dyn Any>).collect(),
             stop_signal: plan.stop_signal,

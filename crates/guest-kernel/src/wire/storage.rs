@@ -255,6 +255,10 @@ pub struct RootDirectory {
     pub permissions: BTreeMap<Vec<u8>, (Owner, u32)>,
     /// The entries that are replaced, with all below them.
     pub binds: BTreeMap<Vec<u8>, Bind>,
+    /// The paths of each file that has several names.
+    pub hard_links: Vec<Vec<Vec<u8>>>,
+    /// For each of those paths, the index of its file.
+    pub hard_link_indices: BTreeMap<Vec<u8>, usize>,
 }
 
 /// A replacement for an entry of a root directory.

@@ -19,6 +19,7 @@ use crate::service;
 pub(crate) fn describe(
     directory: Option<&Path>,
     binds: &[(PathBuf, service::Bind)],
+    hard_links: &[Vec<PathBuf>],
 ) -> io::Result<RootDirectory> {
     let bytes = |path: &Path| path.as_os_str().as_bytes().to_vec();
     let convert = |(target, bind): &(PathBuf, service::Bind)| {
@@ -31,20 +32,37 @@ pub(crate) fn describe(
         };
         (disk_path(target), bind)
     };
-    let binds = binds.iter().map(convert).collect();
-    let Some(directory) = directory else {
-        return Ok(RootDirectory {
-            path: Vec::new(),
-            owner: Owner::ROOT,
-            permissions: BTreeMap::new(),
-            binds,
-        });
+    let binds: BTreeMap<_, _> = binds.iter().map(convert).collect();
+    let unbound = |names: &Vec<PathBuf>| {
+        names.iter().map(|it| disk_path(it)).filter(|it| !binds.contains_key(it)).collect()
     };
-    let path = fs::canonicalize(directory)?;
-    fs::read_dir(&path)?;
-    let top = path.metadata()?;
-    let owner = Owner { user: top.uid(), group: top.gid() };
-    Ok(RootDirectory { path: bytes(&path), owner, permissions: read_permissions(&path)?, binds })
+    let hard_links: Vec<Vec<_>> = hard_links.iter().map(unbound).collect();
+    let indexed = hard_links
+        .iter()
+        .enumerate()
+        .flat_map(|(index, names)| names.iter().map(move |it| (it.clone(), index)));
+    let mut root = RootDirectory {
+        path: Vec::new(),
+        owner: Owner::ROOT,
+        permissions: BTreeMap::new(),
+        binds,
+        hard_link_indices: indexed.collect(),
+        hard_links,
+    };
+    if let Some(directory) = directory {
+        let path = fs::canonicalize(directory)?;
+        fs::read_dir(&path)?;
+        let top = path.metadata()?;
+        root.owner = Owner { user: top.uid(), group: top.gid() };
+        root.permissions = read_permissions(&path)?;
+        root.path = bytes(&path);
+    }
+    Ok(root)
+}
+
+/// All names of the file at `path`, if it has several.
+pub(crate) fn hard_links<'a>(root: &'a RootDirectory, path: &[u8]) -> &'a [Vec<u8>] {
+    root.hard_link_indices.get(path).map_or(&[], |index| &root.hard_links[*index])
 }
 
 /// An absolute path of the node in the form of the disk's.
@@ -66,8 +84,10 @@ pub(crate) fn on_machine(root: &RootDirectory, path: &[u8]) -> PathBuf {
 pub(crate) fn look_up(root: &RootDirectory, path: &[u8]) -> io::Result<Option<Stat>> {
     let own = |file_type, mode| {
         // Disks have lower numbers, and pipes and files in memory have higher ones.
-        let inode = inode_by_name(path) >> 17 | 1 << 47;
-        Stat { file_type, inode, mode, links: 1, owner: Some(Owner::ROOT), ..Stat::default() }
+        let names = hard_links(root, path);
+        let inode = inode_by_name(names.first().map_or(path, |it| it)) >> 17 | 1 << 47;
+        let links = names.len().max(1) as u64;
+        Stat { file_type, inode, mode, links, owner: Some(Owner::ROOT), ..Stat::default() }
     };
     if MOUNTS.iter().any(|mount| mount.as_bytes() == path) {
         return Ok(None);

@@ -31,6 +31,8 @@ pub enum Contents<'a> {
     File(&'a [u8]),
     /// A symbolic link to this path.
     Symlink(&'a Path),
+    /// A further name of the file at this path of the disk.
+    HardLink(&'a Path),
 }
 
 /// The parts of a file that are not holes.

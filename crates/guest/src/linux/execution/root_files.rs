@@ -18,7 +18,7 @@ impl RootFiles {
     /// The arguments are those of [`Program::root`](crate::Program::root) and of
     /// [`Service::binds`](crate::service::Service::binds).
     pub fn open(directory: Option<&Path>, binds: &[(PathBuf, Bind)]) -> io::Result<Self> {
-        root::describe(directory, binds).map(Self)
+        root::describe(directory, binds, &[]).map(Self)
     }
 
     /// The entries of a directory, without the files that each boot makes up, such as `/etc/hosts`.

@@ -243,7 +243,7 @@ fn root_directory(settings: &Settings) -> Result<Option<RootDirectory>, RunError
     if path.is_none() && settings.service.binds.is_empty() {
         return Ok(None);
     }
-    let found = root::describe(path, &settings.service.binds).map(Some);
+    let found = root::describe(path, &settings.service.binds, &settings.service.hard_links).map(Some);
     found.map_err(|error| {
         let source = io::Error::new(error.kind(), format!("the root directory must be readable: {error}"));
         RunError::Setup { path: settings.root.clone().unwrap_or_default(), source }

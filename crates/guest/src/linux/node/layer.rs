@@ -77,8 +77,16 @@ impl Layer {
     }
 
     /// Copies up an entry whose parent is on the disk, and marks it. `bytes` replaces the contents of a file.
+    ///
+    /// All other names of a file are linked to its copy at once, before any call can move that. Each needs its own mark.
     pub(super) fn copy_up(&self, path: &[u8], stat: Stat, bytes: Option<Vec<u8>>) -> io::Result<()> {
-        self.copy(path, stat, bytes)?;
+        if !self.disk.was_preloaded(as_path(path)) {
+            self.copy(path, stat, bytes)?;
+            for name in root::hard_links(&self.root, path) {
+                let name = self.prepare(as_path(name), false)?;
+                self.disk.preload(&name, Contents::HardLink(as_path(path)), Attributes::default())?;
+            }
+        }
         self.mark(path, stat, stat.file_type == FileType::Directory).map(drop)
     }
 

@@ -97,6 +97,9 @@ impl Tree {
                 simulator::Contents::Symlink(target) if is_last => {
                     self.new_file(Kind::Symlink(target.into()), 0o777)
                 }
+                simulator::Contents::HardLink(original) if is_last => {
+                    self.new_file(Kind::Alias(self.peek(original).ok_or(ErrorKind::NotFound)?), 0)
+                }
                 _ => Inode::directory(DIRECTORY_MODE, self.now),
             });
             if is_last {

@@ -223,8 +223,14 @@ impl Root {
         Ok(())
     }
 
-    /// Copies up as much of a path as the root has.
+    /// Copies up as much of a path as the root has, with the other names of a file.
     fn copy_up(&self, path: &[u8]) -> Result<(), Errno> {
+        let others = if mark(path).is_none() { root::hard_links(&self.0, path) } else { &[] };
+        self.copy_up_name(path)?;
+        others.iter().try_for_each(|name| self.copy_up_name(name))
+    }
+
+    fn copy_up_name(&self, path: &[u8]) -> Result<(), Errno> {
         for prefix in prefixes(path) {
             if mark(prefix).is_none() {
                 let Some(stat) = self.look_up(prefix) else { break };
