@@ -21,14 +21,14 @@ new_disk() {
   mount -o loop image disk
 }
 
-# Leaves only this much free space, such as 5M.
+# Leaves only this much free space, such as 5M or 0.
 fill_disk() {
-  fallocate --length "$1" disk/spare
+  [ "$1" = 0 ] || fallocate --length "$1" disk/spare
   # A sync releases reserved blocks, so one pass is not enough.
   for _ in 1 2 3; do
     dd if=/dev/zero bs=4K >>disk/filler 2>/dev/null || sync --file-system disk
   done
-  rm disk/spare
+  rm -f disk/spare
   sync --file-system disk
 }
 
