@@ -46,10 +46,6 @@ impl Difference {
         self.before.iter().any(|step| step.split(['(', ' ']).next() == Some(call))
     }
 
-    fn follows_a_read_that_waited(&self) -> bool {
-        self.before.iter().any(|it| it.starts_with("Read") && (it.ends_with(": ") || it.ends_with(" bytes")))
-    }
-
     fn both_fail(&self) -> bool {
         self.linux.starts_with("error") && self.found.starts_with("error")
     }
@@ -119,13 +115,13 @@ const KNOWN: &[Known] = &[
             it.follows("Close") && it.step.starts_with("Read") && it.linux.ends_with("NotConnected")
         },
     },
-    // If that receive has taken the unread bytes, the close of its socket sends no reset. A reset on purpose would discard
+    // If uring-rt has read ahead and taken the unread bytes, the close of its socket sends no reset. A reset on purpose would discard
     // the socket's own unsent bytes.
     Known {
         subjects: &[Ring, Threads],
         states: States::Differ,
         applies: |it| {
-            it.follows_a_read_that_waited()
+            (it.follows("ReadOneByte") || it.follows("ReadAll"))
                 && (it.follows("Close") || it.follows("Drop"))
                 && (it.has("BrokenPipe", "()")
                     || it.linux.contains("ConnectionReset")
