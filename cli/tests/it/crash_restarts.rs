@@ -35,6 +35,49 @@ fn no_other_file_hides_such_a_change() {
 }
 
 #[test]
+fn all_files_must_end_as_after_the_same_number_of_runs() {
+    let project = require!(project());
+    let count = "count() { echo $(($(cat $1) + $2)) >next; sync next; mv next $1; sync .; }";
+    for (second, code, text) in [
+        ("count other 1", 3, "the next run leaves other with other contents"),
+        ("count other 0", 0, "PASSED"),
+    ] {
+        project.write("data", "9\n");
+        project.write("other", "0\n");
+        search(&project, &format!("{count}; count data -1; {second}"), code, text);
+    }
+}
+
+#[test]
+fn a_time_in_a_file_does_not_excuse_half_of_an_update() {
+    let project = require!(project());
+    project.write("other", &"old\n".repeat(100));
+    let save =
+        "save() { { date +%s%N; tail -n +2 other; echo $1; } >next; sync next; mv next other; sync .; }";
+    let command = format!("{ADD}; {save}; if grep -q ann data; then save; else add data ann; save ann; fi");
+    search(&project, &command, 3, "the next run leaves other with other contents");
+    search(&project, &format!("{save}; save ann"), 0, "PASSED");
+}
+
+#[test]
+fn a_damaged_new_file_that_the_next_run_reads_is_no_pass() {
+    let project = require!(project());
+    let rotate = |copy: &str| format!("{ADD}; if [ -e copy ]; then cat copy; else {copy}; fi; add data ann");
+    search(&project, &rotate("cat data >copy"), 3, "the next run leaves copy with other contents");
+    search(&project, &rotate("cat data >next; sync next; mv next copy"), 0, "PASSED");
+}
+
+#[test]
+fn the_sync_of_an_unchanged_directory_commits_the_journal_of_ext4() {
+    let project = require!(project());
+    project.write("elsewhere/file", "");
+    project.script("save", "echo new >next; sync next; mv next data; sync elsewhere");
+    project.script("check", r#"[ "$SAMESTEP_EXIT_CODE" != 0 ] || grep -q new data"#);
+    project.expect("crash --check ./check ./save", 0, "PASSED");
+    project.expect("crash --disk posix --check ./check ./save", 1, "only --disk posix has this cause");
+}
+
+#[test]
 fn a_failure_of_the_next_run_is_a_warning_only_for_a_stale_lock() {
     let project = require!(project());
     project.write("part0", "0\n");

@@ -63,24 +63,51 @@ impl<'a> Restart<'a> {
             }
             block = Some((left, ending));
         }
-        let unusual = checked.iter().copied().find(|path| !self.is_usual(scene, &next, path));
+        let unusual = self.unusual_file(scene, &next, checked).or_else(|| self.damaged_input(scene, &next));
         let path = unusual.or_else(|| victim_of(self.baseline, &next, &self.second).map(PathBuf::as_path));
         let ending = next.symptom.as_ref().map(|it| it.message.clone());
         Ok(Outcome { block, difference: path.map(|it| Difference::Leaves(it.to_owned(), ending)) })
     }
 
-    /// Whether the `next` run leaves a file as one or two runs without faults do.
-    fn is_usual(&self, scene: &Scene<'_>, next: &NextRun, path: &Path) -> bool {
+    /// A file that keeps the `next` run from leaving all of them as one run without faults does, or all as two runs do.
+    fn unusual_file<'p>(&self, scene: &Scene<'_>, next: &NextRun, checked: &[&'p Path]) -> Option<&'p Path> {
         let Baseline { old, new, end, .. } = self.baseline;
-        let (state, new) = (scene.state_of(path), new[path]);
-        let file = next.touched_file(path).unwrap_or(state);
-        let repeated = self.repeated.file(&end.run.recording.before, path);
-        // No run without faults begins with a version from in between, so none can be compared.
-        let is_between = ![*old.get(path).unwrap_or(&FileState::Missing), new].contains(&state)
-            && (self.baseline.is_version(path, state) || gap_of_version(scene, path).is_some());
-        [new, repeated, self.second.file(&end.disk, path)].contains(&file)
-            || is_between
-            || file != state && may_differ_by_chance(file, [new, repeated])
+        let old = |path: &Path| *old.get(path).unwrap_or(&FileState::Missing);
+        // Times and random values must not excuse the loss of the other half of an update.
+        let is_half_done = checked.iter().any(|path| scene.state_of(path) != old(path))
+            && checked.iter().any(|path| scene.state_of(path) != new[*path]);
+        let (mut unlike_one, mut unlike_two) = (None, None);
+        for path in checked.iter().copied() {
+            let (state, new) = (scene.state_of(path), new[path]);
+            // No run without faults begins with a version from in between, so none can be compared.
+            if ![old(path), new].contains(&state)
+                && (self.baseline.is_version(path, state) || gap_of_version(scene, path).is_some())
+            {
+                continue;
+            }
+            let file = next.touched_file(path).unwrap_or(state);
+            let once = [new, self.repeated.file(&end.run.recording.before, path)];
+            match (once.contains(&file), self.second.file(&end.disk, path) == file) {
+                (true, true) => {}
+                (true, false) => unlike_two = unlike_two.or(Some(path)),
+                (false, true) => unlike_one = unlike_one.or(Some(path)),
+                (false, false) if !is_half_done && file != state && may_differ_by_chance(file, once) => {}
+                (false, false) => return Some(path),
+            }
+        }
+        unlike_one.and(unlike_two)
+    }
+
+    /// A new file that the crash has damaged, and that the `next` run reads and keeps.
+    fn damaged_input(&self, scene: &Scene<'_>, next: &NextRun) -> Option<&'a Path> {
+        let Baseline { old, new, appended, .. } = self.baseline;
+        let is_damaged_input = |path: &&PathBuf| {
+            let state = scene.state_of(path);
+            !self.baseline.is_version(path, state) && next.touched_file(path) == Some(state)
+        };
+        let read = new.keys().filter(|path| next.footprint.reads_contents(path));
+        let mut created = read.filter(|path| !old.contains_key(*path) && !appended.contains(*path));
+        created.find(is_damaged_input).map(PathBuf::as_path)
     }
 
     fn run(&self, disk: &Arc<Snapshot>) -> Result<Arc<NextRun>, NoVerdict> {
