@@ -47,7 +47,10 @@ impl Counts {
         Self {
             passed: before(text, &["passed", "passing"]),
             failed: before(text, &["failed", "failing", "error", "errors"]),
-            skipped: before(text, &["skipped", "pending", "ignored", "todo", "xfailed", "xpassed"]),
+            skipped: before(
+                text,
+                &["skipped", "pending", "ignored", "todo", "expected", "xfailed", "xpassed"],
+            ),
             retried: before(text, &["rerun", "retried", "flaky"]),
             ..Self::default()
         }

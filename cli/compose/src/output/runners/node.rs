@@ -7,6 +7,8 @@ use super::{Counts, Reader, before_parenthesis};
 pub(super) struct Node {
     groups: Groups,
     summary: Summary,
+    /// Whether the lines repeat earlier results.
+    is_repeating: bool,
 }
 
 /// The open groups of tests, each with its indentation.
@@ -20,12 +22,21 @@ pub(super) struct Summary {
     failed: Option<u64>,
     skipped: Option<u64>,
     empty_files: u64,
+    /// The results with a directive. The summary leaves out skipped suites, and counts an expected failure as a pass.
+    directives: u64,
+    expected_failures: u64,
 }
 
 impl Reader for Node {
     fn read_line(&mut self, line: &str, failures: &mut Failures) {
         let text = line.trim_start();
         self.groups.read_line(line, "▶ ");
+        self.is_repeating = line == "✖ failing tests:" || (self.is_repeating && !line.starts_with("ℹ "));
+        if let Some((_, directive)) = text.split_once("ms) # ").filter(|_| !self.is_repeating)
+            && text.starts_with(['✔', '✖', '▶', '﹣', '⚠'])
+        {
+            self.summary.note_directive(directive);
+        }
         let result =
             |mark| text.strip_prefix(mark).filter(|it| it.ends_with("ms)")).and_then(before_parenthesis);
         if let Some(name) = result("✖ ") {
@@ -87,6 +98,12 @@ impl Summary {
         *sum = Some(sum.unwrap_or(0).saturating_add(count));
     }
 
+    /// Takes the text after the `#` of a result.
+    pub(super) fn note_directive(&mut self, text: &str) {
+        self.directives += 1;
+        self.expected_failures += u64::from(text.starts_with(EXPECTED_FAILURE));
+    }
+
     /// Takes a result that is in no group, and is none itself. A file in which no test ran has such a result.
     pub(super) fn note_pass(&mut self, name: &str) {
         let is_path = !name.contains(' ') || name.starts_with('/');
@@ -97,12 +114,18 @@ impl Summary {
 
     /// `counted` is from the lines of single tests, and has the numbers that the summary lacks.
     pub(super) fn completing(&self, counted: Option<Counts>) -> Option<Counts> {
-        let Some(passed) = self.passed else { return counted };
+        let Some(passed) = self.passed else {
+            return counted.map(|it| Counts { skipped: it.skipped.max(self.directives), ..it });
+        };
         let counted = counted.unwrap_or_default();
         Some(Counts {
-            passed: passed.saturating_sub(self.empty_files),
+            passed: passed.saturating_sub(self.empty_files + self.expected_failures),
             failed: self.failed.unwrap_or(counted.failed),
-            skipped: self.skipped.unwrap_or(counted.skipped),
+            skipped: self
+                .skipped
+                .unwrap_or(counted.skipped)
+                .saturating_add(self.expected_failures)
+                .max(self.directives),
             empty_files: self.empty_files,
             ..Counts::default()
         })
@@ -112,3 +135,5 @@ impl Summary {
 fn depth(line: &str) -> usize {
     line.len() - line.trim_start().len()
 }
+
+pub(super) const EXPECTED_FAILURE: &str = "EXPECTED FAILURE";

@@ -2,7 +2,7 @@
 
 use super::counts::after;
 use super::failures::{FailedTest, Failures};
-use super::node::{Groups, Summary};
+use super::node::{EXPECTED_FAILURE, Groups, Summary};
 use super::{Counts, Reader};
 
 #[derive(Debug, Default)]
@@ -60,10 +60,10 @@ impl Tap {
     fn read_counts(&mut self, line: &str) {
         let plan = line.trim_start().strip_prefix("1..");
         let ends_group = std::mem::replace(&mut self.ends_group, plan.is_some() && line.starts_with(' '));
-        let has_directive = || {
-            line.split_once("# ")
-                .is_some_and(|(_, it)| ["skip", "SKIP", "TODO"].iter().any(|word| it.starts_with(word)))
-        };
+        let has_directive = || directive(line).is_some();
+        if ["ok ", "not ok "].iter().any(|word| line.trim_start().starts_with(word)) {
+            directive(line).inspect(|text| self.summary.note_directive(text));
+        }
         if let Some(plan) = plan.filter(|_| !self.ends_group) {
             let skips_all = plan.starts_with("0 ") && has_directive();
             self.has_plan |= skips_all || plan.parse::<u32>().is_ok();
@@ -91,4 +91,12 @@ impl Tap {
             Counts { passed, ..listed }.add_to(&mut self.of_prove);
         }
     }
+}
+
+/// The text after the first `#` that begins a directive. A name has that character only after a backslash.
+fn directive(line: &str) -> Option<&str> {
+    let mut texts = line.match_indices(" #").map(|(at, _)| line[at + 2..].trim_start());
+    let begins =
+        |text: &str, word: &str| text.get(..word.len()).is_some_and(|it| it.eq_ignore_ascii_case(word));
+    texts.find(|text| ["SKIP", "TODO", EXPECTED_FAILURE].iter().any(|word| begins(text, word)))
 }

@@ -208,6 +208,24 @@ fn the_causes_of_an_exit_are_its_failed_tests() {
 }
 
 #[test]
+fn each_directive_counts() {
+    let summary = "pass 2\nℹ fail 0\nℹ skipped 0\nℹ todo 0";
+    for (output, result) in [
+        (format!("﹣ orders (1ms) # no database\nℹ {summary}"), "2 tests passed, 1 skipped"),
+        (format!("▶ shop\n  ✔ adds (1ms) # EXPECTED FAILURE\nℹ {summary}"), "1 test passed, 1 skipped"),
+        (format!("    ok 1 - orders # SKIP\nok 1 - shop\n1..1\n# {}", summary.replace('ℹ', "#")), "2 tests passed, 1 skipped"),
+        ("    ok 1 #Skip no till\n    1..1\nok 1 - a \\# SKIP\n1..1".to_owned(), "1 test passed, 1 skipped"),
+        ("      Tests  1 passed | 1 expected fail (2)".to_owned(), "1 test passed, 1 skipped"),
+        (
+            "test_a (m.T.test_a) ...\n  test_a (m.T.test_a) (i=1) ... skipped 'x'\nRan 1 test in 0.0s\nOK (skipped=1)".to_owned(),
+            "1 test passed, 1 skipped",
+        ),
+    ] {
+        assert_eq!(describe(&read(&output)), result, "{output}");
+    }
+}
+
+#[test]
 fn the_lines_of_other_programs_are_no_results() {
     for output in [
         "OK\nthe output of another program",

@@ -11,6 +11,8 @@ pub(super) struct Unittest {
     ran: Option<u64>,
     /// The dots and the words `ok` since the last summary.
     marked_passes: u64,
+    /// Whether the last line names a test, and has no result.
+    is_open: bool,
 }
 
 impl Reader for Unittest {
@@ -40,6 +42,7 @@ impl Unittest {
         let is_result = ["OK", "FAILED", "NO TESTS RAN"].iter().any(|word| {
             line.strip_prefix(word).is_some_and(|rest| rest.is_empty() || rest.starts_with(" ("))
         });
+        let is_open = std::mem::replace(&mut self.is_open, line.trim_end().ends_with(") ..."));
         if line.starts_with("Ran ") && (line.contains(" test in ") || line.contains(" tests in ")) {
             self.ran = Some(after(line, "Ran "));
         } else if let Some(ran) = self.ran.take_if(|_| is_result) {
@@ -51,6 +54,9 @@ impl Unittest {
             let selects_none = ran == 0 && failed == 0;
             Counts { passed, failed, skipped, selects_none, ..Counts::default() }.add_to(&mut self.counts);
         } else if line == "ok" || line.ends_with(" ... ok") {
+            self.marked_passes += 1;
+        } else if is_open && line.starts_with("  ") && line.contains(" ... skipped ") {
+            // A test with a skipped subtest has run, but gets no mark of its own.
             self.marked_passes += 1;
         } else {
             // The output of the next test continues the line of the marks.
