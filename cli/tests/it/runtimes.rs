@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use samestep_test_support::require;
+use samestep_test_support::{c, require};
 
 use crate::export::installed;
 use crate::flaky::project_with;
@@ -66,6 +66,36 @@ fn a_hang_has_the_lines_of_each_runtime() {
         let report = project.read("sim-failures/1/report.txt");
         assert!(report.contains("stacks at the hang:"), "{report}");
     }
+}
+
+#[test]
+fn a_line_is_that_of_the_source_or_absent() {
+    require!(installed("python3"));
+    require!(installed("node"));
+    let project = require!(Project::new(""));
+    let hang = |command: &str| {
+        project.expect(&format!("flaky --timeout 5s --shrink 0 -- {command}"), 1, "threads of test:")
+    };
+    project.write("café/hang.py", ASYNCIO_HANG);
+    project.write("café/hang.mjs", NODE_HANG);
+    assert!(hang("python3 café/hang.py").contains("take (café/hang.py:3)"));
+    assert!(hang("node café/hang.mjs").contains("take (café/hang.mjs:2)"));
+    // A known loader has no lines at all. That of any other loader must begin a token of the source.
+    project.write("hang.js", NODE_HANG);
+    for (loader, prefix) in [("tsx", ""), ("other", "\\n")] {
+        let source = format!("'{prefix}' + require('fs').readFileSync('hang.js')");
+        let run = format!("require('vm').runInThisContext({source}, require('path').resolve('hang.js'))");
+        project.write(&format!("node_modules/{loader}/index.js"), &run);
+        assert!(hang(&format!("node node_modules/{loader}/index.js")).contains("take (hang.js)"));
+    }
+}
+
+#[test]
+fn a_runtime_without_an_answer_is_named() {
+    let source = "void Py_FatalError(const char *text) {} int main(void) { pause(); }";
+    let project = require!(project_with(source));
+    c::compile(&project.path(""), "subject", source, &["-w", "-rdynamic", "-include", "unistd.h"]);
+    project.expect("flaky --timeout 1s -- ./subject", 3, "the language runtime has reported no stack");
 }
 
 #[test]
@@ -140,7 +170,7 @@ fn a_refused_connection_is_named_with_the_way_to_start_its_server() {
     let project = require!(Project::new(""));
     project.write("test.sh", ": </dev/tcp/127.0.0.1/6379");
     let text = project.expect("flaky -- bash test.sh", 3, "connections to port 6379 were refused");
-    assert!(text.contains(r#"sh -c 'SERVER >/dev/null & sleep 1; "$@"' sh bash test.sh"#), "{text}");
+    assert!(text.contains(r#"sh -c 'SERVER >/dev/null & sleep 2; "$@"' sh bash test.sh"#), "{text}");
 }
 
 /// The search and its replay must have the `lines`, and the question must leave the run as it is.

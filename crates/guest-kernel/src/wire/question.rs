@@ -36,6 +36,8 @@ pub struct Roll {
     pub subject: u32,
     /// All that have run, each with the id of its process.
     pub threads: Vec<(u32, BlockedThread)>,
+    /// Whether a program has opened a loader that transforms JavaScript.
+    pub has_loader: bool,
 }
 
 /// A way to make a runtime print stacks.

@@ -34,6 +34,8 @@ pub struct Question {
 pub enum Topic {
     /// The stacks of all threads.
     Threads,
+    /// The same, from a script. That needs the runtime's own lock, so it is only for an answer that [is partial](Answer::is_partial).
+    ThreadsByScript,
     /// The first later stack of an event loop that has a frame of the project.
     NextCallback,
     /// The stacks of the waiting tasks, each with the thread of its event loop.
@@ -60,6 +62,10 @@ pub struct Answer {
     pub subject: u32,
     /// The threads of all processes with a runtime in the order of their numbers, or their tasks.
     pub stacks: Vec<ThreadStack>,
+    /// Whether a process with a runtime was asked.
+    pub has_runtime: bool,
+    /// Whether a runtime has left out threads that a script can list.
+    pub is_partial: bool,
 }
 
 /// The frames of a thread in the language of its runtime.
@@ -84,7 +90,7 @@ pub struct SourceFrame {
     pub function: String,
     /// A file in the working directory is relative to it.
     pub file: String,
-    /// The line in `file`.
+    /// The line in `file`. Code that a loader has transformed has none.
     pub line: Option<u32>,
     /// Whether the file belongs to the user's project, and not to a library.
     pub is_own: bool,

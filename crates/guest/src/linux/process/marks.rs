@@ -40,6 +40,7 @@ impl Marks {
 
 /// The calling thread has opened a file.
 pub(crate) fn note_open(file: FileId) {
+    super::question::note_open(file);
     with(|process| {
         let marks = process.marks.as_mut()?;
         let file = process.kernel.node.files.named(file).ok().filter(|it| !it.can_write())?;

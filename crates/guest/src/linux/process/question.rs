@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::scheduler::{describe_started, switch};
 use super::{Process, Threads, current, end, with};
-use crate::linux::kernel::ThreadId;
+use crate::linux::kernel::{FileId, ThreadId};
 use crate::linux::wire::{
     Action, Argument, Call, ExitReason, Moment, Prompt, Question, Reply, Roll, Step, Told,
 };
@@ -24,6 +24,8 @@ pub(super) struct Inquiry {
     /// The thread of each prompt with a signal, by its process.
     signalled: BTreeMap<u32, u32>,
     calling: Option<Calling>,
+    /// See [`Roll::has_loader`].
+    has_loader: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,6 +63,7 @@ impl Inquiry {
             held: None,
             signalled: BTreeMap::new(),
             calling: None,
+            has_loader: false,
         }
     }
 
@@ -105,6 +108,18 @@ pub(super) fn note_creation(thread: ThreadId) {
     note(|_| Moment::Creation(thread.number()));
 }
 
+/// The calling thread has opened a file.
+pub(super) fn note_open(file: FileId) {
+    with(|process| {
+        let inquiry = process.inquiry.as_mut()?;
+        let path = &process.kernel.node.files.named(file).ok()?.path;
+        let package = path.rsplit(|byte| *byte == b'/').take_while(|name| *name != b"node_modules").last()?;
+        let is_installed = path.windows(13).any(|it| it == b"node_modules/");
+        inquiry.has_loader |= is_installed && LOADERS.split(' ').any(|name| name.as_bytes() == package);
+        Some(())
+    });
+}
+
 fn note(moment: impl FnOnce(&mut Inquiry) -> Moment) -> bool {
     with(|process| {
         let Some(inquiry) = &mut process.inquiry else { return false };
@@ -135,7 +150,8 @@ pub(super) fn before_choice(me: ThreadId) {
     };
     let threads = describe_started(me);
     let prompts = with(|process| {
-        process.send(Step::Ask(Roll { subject, threads }));
+        let has_loader = process.inquiry().has_loader;
+        process.send(Step::Ask(Roll { subject, threads, has_loader }));
         match process.receive() {
             Reply::Prompts(prompts) => prompts,
             reply => unreachable!("the node must answer with prompts, not with {reply:?}"),
@@ -323,6 +339,9 @@ impl Process {
     }
 }
 
+/// The packages and scopes of npm that run generated code under the name of its source.
+const LOADERS: &str =
+    "tsx ts-node vitest vite-node jest-runtime jiti esbuild-register pirates @swc-node nyc coffeescript";
 /// The simulated time in which the runtimes must answer.
 const PATIENCE: Duration = Duration::from_secs(2);
 const STACKS_MAX: u32 = 500;

@@ -1,7 +1,7 @@
 //! Gives the story of a lone command the lines of its own language.
 //!
 //! Each question to a runtime is a further replay, of which only the answer is kept. If there is no answer, the story
-//! keeps its native frames.
+//! keeps its native frames, and says so.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,7 +26,14 @@ pub(crate) fn add_stacks(scenario: &dyn Scenario, request: &Request, outcome: &m
         return;
     }
     let mask = diagnostics.mask.clone();
-    let mut asker = Asker { scenario, request, mask, whole: Vec::new(), shown: BTreeSet::new() };
+    let mut asker = Asker {
+        scenario,
+        request,
+        mask,
+        whole: Vec::new(),
+        shown: BTreeSet::new(),
+        has_reported_silence: false,
+    };
     let (mut stalls, mut switches) = (Vec::new(), Vec::new());
     for incident in report.faults.incidents_mut() {
         match &mut incident.what {
@@ -47,7 +54,12 @@ pub(crate) fn add_stacks(scenario: &dyn Scenario, request: &Request, outcome: &m
     }
     if diagnostics.has_deadlock || !diagnostics.hangs.is_empty() {
         let end = if diagnostics.has_deadlock { Duration::MAX } else { report.ended_at.since_start() };
-        let lines = asker.locate_hang(Moment::Hang(end.saturating_sub(BEFORE_END)));
+        let moment = Moment::Hang(end.saturating_sub(BEFORE_END));
+        let answer = asker.ask(moment, Duration::ZERO, Topic::Threads);
+        if let Some(line) = asker.silence(&answer) {
+            diagnostics.hangs.entry(NodeId(0)).or_default().insert(0, line);
+        }
+        let lines = asker.locate_hang(moment, &answer);
         if !lines.is_empty() {
             let native = diagnostics.hangs.insert(NodeId(0), lines).unwrap_or_default();
             asker.whole.extend((!native.is_empty()).then(|| "native stacks at the hang:".to_owned()));
@@ -65,6 +77,7 @@ struct Asker<'a> {
     whole: Vec<String>,
     /// The lines about other threads in the story so far. A thread that has not moved is named only once.
     shown: BTreeSet<String>,
+    has_reported_silence: bool,
 }
 
 /// The lines of the threads or tasks in the project, each with whether it runs a test.
@@ -75,8 +88,15 @@ impl Asker<'_> {
     fn locate(&mut self, time: &str, moment: Moment, length: Duration, event: &mut ThreadEvent) {
         // In the middle of a stall, the other threads are in the wait that it outlasts. The run may be over by then.
         let waits = Some(length / 2).filter(|_| length >= LONG_STALL).into_iter().chain([Duration::ZERO]);
-        let mut answers = waits.map(|after| (after, self.ask(moment, after, Topic::Threads)));
-        let Some((after, answer)) = answers.find(|(_, it)| !it.stacks.is_empty()) else { return };
+        let (mut after, mut answer) = (Duration::ZERO, Answer::default());
+        for wait in waits {
+            if answer.stacks.is_empty() {
+                (after, answer) = (wait, self.ask(moment, wait, Topic::Threads));
+            }
+        }
+        if answer.stacks.is_empty() {
+            return event.details.extend(self.silence(&answer));
+        }
         let stack = answer.stacks.iter().find(|it| it.thread == event.thread);
         if stack.is_some() {
             // The native frames of an interpreter would only distract.
@@ -103,12 +123,21 @@ impl Asker<'_> {
         let others = self.places(time, (moment, after), &answer, Some(event.thread));
         let others = others.into_iter().take(OTHERS_MAX).filter(|line| self.shown.insert(line.clone()));
         event.details.extend(others.map(|line| format!("meanwhile, {line}")).chain(next));
+        event.details.extend(self.silence(&answer));
+    }
+
+    /// The line for the first `answer` in which a runtime has named no frame. An idle event loop has none to name.
+    fn silence(&mut self, answer: &Answer) -> Option<String> {
+        let is_silent =
+            answer.has_runtime && answer.stacks.iter().all(|it| it.frames.is_empty() && !it.is_event_loop);
+        (is_silent && !std::mem::replace(&mut self.has_reported_silence, true)).then(|| {
+            "the language runtime has reported no stack, so only native functions are known".to_owned()
+        })
     }
 
     /// Empty unless a thread or a task is in the project.
-    fn locate_hang(&mut self, moment: Moment) -> Vec<String> {
-        let answer = self.ask(moment, Duration::ZERO, Topic::Threads);
-        let mut lines = self.places("the hang", (moment, Duration::ZERO), &answer, None);
+    fn locate_hang(&mut self, moment: Moment, answer: &Answer) -> Vec<String> {
+        let mut lines = self.places("the hang", (moment, Duration::ZERO), answer, None);
         let outside = answer.stacks.iter().filter(|it| it.own_frame().is_none() && !lines.is_empty());
         let outside = grouped(outside, |it| it.frames.first());
         lines.extend(outside.into_iter().filter_map(|(stack, others)| {
@@ -172,6 +201,13 @@ impl Asker<'_> {
         // Only a run that keeps events has stacks.
         let request = Request { question, keep: Keep::Last(1), listener: None, ..self.request.clone() };
         let mut answer = self.scenario.run(&request).report.diagnostics.answer;
+        if topic == Topic::Threads && answer.is_partial {
+            for stack in self.ask(moment, after, Topic::ThreadsByScript).stacks {
+                let gap =
+                    answer.stacks.iter_mut().find(|it| it.thread == stack.thread && it.frames.is_empty());
+                gap.into_iter().for_each(|gap| gap.clone_from(&stack));
+            }
+        }
         for frame in answer.stacks.iter_mut().flat_map(|stack| &mut stack.frames) {
             frame.function = self.mask.apply(&frame.function);
             frame.file = self.mask.apply(&frame.file);

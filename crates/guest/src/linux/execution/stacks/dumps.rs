@@ -16,11 +16,13 @@ pub(super) enum Name {
     Task,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Frame {
     pub(super) function: String,
     pub(super) file: String,
     pub(super) line: Option<u32>,
+    /// In units of UTF-16, from 1. Only V8 has it.
+    pub(super) column: Option<u32>,
     /// The whole name of the class, if `file` is only the name of its source.
     pub(super) class: Option<String>,
 }
@@ -29,7 +31,7 @@ impl Frame {
     /// `location` is a file, which a colon and a line can follow.
     fn new(function: &str, location: &str) -> Self {
         let (file, line) = split_number(location);
-        Self { function: function.to_owned(), file: file.to_owned(), line, class: None }
+        Self { function: function.to_owned(), file: file.to_owned(), line, ..Self::default() }
     }
 }
 
@@ -45,10 +47,10 @@ pub(super) fn python(text: &str) -> Dump {
         let (file, rest) = line.strip_prefix("  File \"")?.rsplit_once("\", line ")?;
         let (line, function) = rest.split_once(" in ")?;
         Some(Frame {
-            function: function.to_owned(),
-            file: file.to_owned(),
+            function: unescaped(function),
+            file: unescaped(file),
             line: line.parse().ok(),
-            class: None,
+            ..Frame::default()
         })
     })
 }
@@ -57,8 +59,9 @@ pub(super) fn v8(text: &str) -> Dump {
     let frame = |line: &str| {
         let named = line.strip_suffix(')').and_then(|line| line.split_once(" ("));
         let (function, location) = named.unwrap_or(("", line.strip_prefix("async ").unwrap_or(line)));
-        let without_column = split_number(location).0;
-        Frame::new(function, without_column.strip_prefix("file://").unwrap_or(without_column))
+        let (location, column) = split_number(location);
+        let location = location.strip_prefix("file://").map_or_else(|| location.to_owned(), path_of_url);
+        Frame { column, ..Frame::new(function, &location) }
     };
     vec![(Name::Asked, text.lines().map(frame).filter(|frame| frame.line.is_some()).collect())]
 }
@@ -99,6 +102,38 @@ fn threads(text: &str, heading: fn(&str) -> Option<Name>, frame: fn(&str) -> Opt
     dump
 }
 
+/// Undoes the escapes `\xe9`, `\u20ac` and `\U0001f600`, in which Python prints all characters beyond ASCII.
+fn unescaped(text: &str) -> String {
+    let mut parts = text.split('\\');
+    let mut whole = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let digits = [('x', 2), ('u', 4), ('U', 8)].into_iter().find(|(letter, _)| part.starts_with(*letter));
+        let escape = digits.and_then(|(_, count)| {
+            let (code, rest) = part[1..].split_at_checked(count)?;
+            Some((char::from_u32(u32::from_str_radix(code, 16).ok()?)?, rest))
+        });
+        let (first, rest) = escape.unwrap_or(('\\', part));
+        whole.push(first);
+        whole.push_str(rest);
+    }
+    whole
+}
+
+/// Undoes the escapes of a URL, such as `%C3%A9`.
+fn path_of_url(text: &str) -> String {
+    let mut parts = text.split('%');
+    let mut whole = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        let escape = part
+            .split_at_checked(2)
+            .and_then(|(code, rest)| Some((u8::from_str_radix(code, 16).ok()?, rest)));
+        let (first, rest) = escape.unwrap_or((b'%', part));
+        whole.push(first);
+        whole.extend(rest.as_bytes());
+    }
+    String::from_utf8_lossy(&whole).into_owned()
+}
+
 /// Splits off a colon and a number at the end.
 fn split_number(text: &str) -> (&str, Option<u32>) {
     let split = text.rsplit_once(':').and_then(|(start, number)| Some((start, Some(number.parse().ok()?))));
@@ -112,7 +147,13 @@ mod tests {
     #[test]
     fn each_runtime_has_its_innermost_frame_first() {
         type Case = (fn(&str) -> Dump, &'static str, &'static str);
-        let cases: [Case; 5] = [
+        let cases: [Case; 7] = [
+            (
+                python,
+                "Thread 0x1\n  File \"/caf\\xe9/\\u20ac\\U0001f600\\x.py\", line 2 in gr\\xfc\\xdf\n",
+                "Pointer(1): grüß /café/€😀\\x.py 2",
+            ),
+            (v8, "file:///caf%C3%A9%20x/100%.mjs:7:1", "Asked:  /café x/100%.mjs 7"),
             (
                 python,
                 "Fatal Python error: \n\nThread 0x00000000000000ff [mail] (most recent call first):\n  File \"/a b/m.py\", line 25 in \

@@ -72,8 +72,13 @@ impl Inquiry {
     }
 
     /// The prompts for these threads. Those with calls come first, because a signal lets its process run on.
-    pub(super) fn prompts(&mut self, Roll { subject, threads }: Roll) -> Vec<Prompt> {
+    pub(super) fn prompts(&mut self, Roll { subject, mut threads, has_loader }: Roll) -> Vec<Prompt> {
         self.answer.subject = subject;
+        self.project.has_loader = has_loader;
+        if self.topic == Topic::ThreadsByScript {
+            // The subject may have the runtime's lock.
+            threads.sort_by_key(|(_, thread)| thread.id != subject);
+        }
         let followed = threads.iter().find(|(_, thread)| thread.id == subject).map(|(process, _)| *process);
         let mut processes = BTreeMap::new();
         let mut prompts = Vec::new();
@@ -92,6 +97,7 @@ impl Inquiry {
             }
             let is_asked = match self.topic {
                 Topic::Threads => is_first || matches!(runtime.method, Method::EachThreadCalls(_)),
+                Topic::ThreadsByScript => is_first,
                 Topic::NextCallback => Some(process) == followed,
                 Topic::Tasks => true,
             };
@@ -100,6 +106,9 @@ impl Inquiry {
                 prompts.push(Prompt { process, thread: thread.id, action });
             }
         }
+        self.answer.stacks.sort_by_key(|stack| stack.thread);
+        self.answer.has_runtime = !prompts.is_empty();
+        self.simulator.note_answer(Answer { stacks: Vec::new(), ..self.answer.clone() });
         prompts.sort_by_key(|prompt| (matches!(prompt.action, Action::Signal(_)), prompt.thread != subject));
         prompts
     }
@@ -116,8 +125,10 @@ impl Inquiry {
         let (process, runtime, text) = (open.process, open.runtime, std::mem::take(all));
         let mut has_own_frame = false;
         for (name, mut frames) in (runtime.parse)(&String::from_utf8_lossy(&text)) {
-            let has_tasks =
-                runtime.tasks.iter().any(|tasks| frames.iter().any(|it| it.file.ends_with(tasks.file)));
+            let has_tasks = runtime
+                .scripts
+                .iter()
+                .any(|scripts| frames.iter().any(|it| it.file.ends_with(scripts.file_of_loop)));
             frames.truncate(FRAMES_MAX);
             let frames = frames.into_iter().map(|frame| self.project.locate(frame)).collect();
             let thread = match name {
@@ -141,6 +152,9 @@ impl Inquiry {
                 has_own_frame |= stack.own_frame().is_some();
             }
         }
+        // Python prints its oldest thread last.
+        let oldest = self.answer.stacks.iter().find(|it| it.process == process);
+        self.answer.is_partial |= runtime.scripts.is_some() && oldest.is_some_and(|it| it.frames.is_empty());
         self.simulator.note_answer(self.answer.clone());
         if self.topic == Topic::NextCallback {
             return has_own_frame;

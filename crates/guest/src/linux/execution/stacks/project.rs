@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::OsStr;
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
@@ -16,19 +17,32 @@ pub(super) struct Project {
     directory: PathBuf,
     /// The relative paths of the sources and classes for a JVM, by file name. Its first frame fills this.
     jvm_files: Option<BTreeMap<String, Vec<PathBuf>>>,
+    /// Whether V8's positions can be those of generated code.
+    pub(super) has_loader: bool,
 }
 
 impl Project {
     pub(super) fn new(directory: &[u8]) -> Self {
-        Self { directory: Path::new("/").join(OsStr::from_bytes(directory)), jvm_files: None }
+        Self {
+            directory: Path::new("/").join(OsStr::from_bytes(directory)),
+            jvm_files: None,
+            has_loader: false,
+        }
     }
 
-    pub(super) fn locate(&mut self, Frame { function, file, line, class }: Frame) -> SourceFrame {
+    pub(super) fn locate(&mut self, Frame { function, file, line, column, class }: Frame) -> SourceFrame {
         let own = match class {
             Some(class) => self.source_of(&class, &file),
             None => self.own_path(&file),
         };
         let is_own = own.is_some() && line.is_some();
+        let is_of_source = |line: &u32| {
+            let source = own.as_ref().zip(column);
+            source.is_none_or(|(path, column)| {
+                !self.has_loader && begins_token(&self.directory.join(path), *line, column)
+            })
+        };
+        let line = line.filter(is_of_source);
         SourceFrame { function, file: own.map_or(file, |path| path.display().to_string()), line, is_own }
     }
 
@@ -53,6 +67,20 @@ impl Project {
             |name: &str| files.get(name)?.iter().find(|path| path.ends_with(package.join(name))).cloned();
         find(file).or_else(|| find(&format!("{name}.class")).map(|_| file.into()))
     }
+}
+
+/// Whether a token of a file begins at this position. If not, an unknown loader has transformed the file.
+fn begins_token(path: &Path, line: u32, column: u32) -> bool {
+    let is_word = |unit: u16| char::from_u32(unit.into()).is_some_and(|it| it.is_alphanumeric() || it == '_');
+    let check = || {
+        let mut lines = BufReader::new(fs::File::open(path).ok()?).split(b'\n');
+        let text = lines.nth(line.checked_sub(1)? as usize)?.ok()?;
+        let text = format!(" {}", String::from_utf8_lossy(&text));
+        let mut units = text.encode_utf16().skip(column.checked_sub(1)? as usize);
+        let (before, first) = (units.next()?, units.next()?);
+        Some(first > u16::from(b' ') && !(is_word(before) && is_word(first)))
+    };
+    check().unwrap_or(false)
 }
 
 /// Whether a file is in the standard library of a runtime, or is one of its commands.

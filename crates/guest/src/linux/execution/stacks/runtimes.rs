@@ -14,16 +14,19 @@ pub(super) struct Runtime {
     pub(super) parse: fn(&str) -> Dump,
     /// Whether a thread that answers runs an event loop.
     pub(super) has_event_loop: bool,
-    pub(super) tasks: Option<Tasks>,
+    pub(super) scripts: Option<Scripts>,
 }
 
-/// The way to list the tasks of an event loop, which are on no thread's stack while they wait.
-pub(super) struct Tasks {
-    /// A thread runs such a loop if it has a frame in this file.
-    pub(super) file: &'static str,
-    /// Each thread makes these calls, with the script as its scratch memory.
+/// The stacks that only a script in the runtime's own language can list.
+pub(super) struct Scripts {
+    /// A thread makes these calls, with the script as its scratch memory.
     calls: Calls,
-    script: &'static str,
+    /// For [`Topic::ThreadsByScript`].
+    threads: &'static str,
+    /// The tasks of an event loop are on no thread's stack while they wait.
+    tasks: &'static str,
+    /// A thread runs such a loop if it has a frame in this file.
+    pub(super) file_of_loop: &'static str,
 }
 
 pub(super) enum Method {
@@ -53,14 +56,15 @@ pub(super) static RUNTIMES: [Runtime; 4] = [
         method: Method::OneThreadCalls(&[("Py_FatalError", &[Scratch])]),
         parse: dumps::python,
         has_event_loop: false,
-        tasks: Some(Tasks {
-            file: "asyncio/base_events.py",
+        scripts: Some(Scripts {
+            file_of_loop: "asyncio/base_events.py",
             calls: &[
                 ("PyGILState_Ensure", &[]),
                 ("PyRun_SimpleString", &[Scratch]),
                 ("PyEval_SaveThread", &[]),
             ],
-            script: ASYNCIO_TASKS,
+            threads: PYTHON_THREADS,
+            tasks: ASYNCIO_TASKS,
         }),
     },
     // Node.js. Its own function prints only ten frames, so these are V8's `Isolate::TryGetCurrent`, the constructor of
@@ -75,22 +79,22 @@ pub(super) static RUNTIMES: [Runtime; 4] = [
         ]),
         parse: dumps::v8,
         has_event_loop: true,
-        tasks: None,
+        scripts: None,
     },
     // HotSpot answers at its next safepoint, so a thread can be a little further than at the question.
     Runtime {
-        symbol: "JVM_DumpAllStacks",
+        symbol: "JVM_GetAllThreads",
         method: Method::Signal(SIGQUIT, "JNI global ref"),
         parse: dumps::java,
         has_event_loop: false,
-        tasks: None,
+        scripts: None,
     },
     Runtime {
         symbol: "rb_backtrace",
         method: Method::EachThreadCalls(&[("rb_backtrace", &[])]),
         parse: dumps::ruby,
         has_event_loop: false,
-        tasks: None,
+        scripts: None,
     },
 ];
 
@@ -99,7 +103,8 @@ impl Runtime {
     pub(super) fn action(&self, exports: &mut Exports, code: &[MappedCode], topic: Topic) -> Option<Action> {
         exports.address(code, self.symbol)?;
         let (calls, scratch) = match self.method {
-            _ if topic == Topic::Tasks => self.tasks.as_ref().map(|tasks| (tasks.calls, tasks.script))?,
+            _ if topic == Topic::Tasks => self.scripts.as_ref().map(|it| (it.calls, it.tasks))?,
+            _ if topic == Topic::ThreadsByScript => self.scripts.as_ref().map(|it| (it.calls, it.threads))?,
             Method::OneThreadCalls(calls) | Method::EachThreadCalls(calls) => (calls, ""),
             Method::Signal(signal, _) => return Some(Action::Signal(signal)),
         };
@@ -132,6 +137,20 @@ impl Method {
 }
 
 const SIGQUIT: u8 = 3;
+/// `Py_FatalError` prints only one thread in a free-threaded build, and stops at a thread that has not begun since 3.13.
+const PYTHON_THREADS: &str = r#"
+def _list_threads():
+    import sys, posix, _thread
+    frames = sys._current_frames()
+    frames[_thread.get_ident()] = sys._getframe(1).f_back
+    for number, frame in frames.items():
+        text = f"Thread {number:#x}\n"
+        while frame:
+            text += f'  File "{frame.f_code.co_filename}", line {frame.f_lineno} in {frame.f_code.co_name}\n'
+            frame = frame.f_back
+        posix.write(2, text.encode("ascii", "backslashreplace"))
+_list_threads()
+"#;
 /// Prints the frames of each waiting task as `faulthandler` prints those of a thread.
 const ASYNCIO_TASKS: &str = r#"
 def _list_tasks():
