@@ -163,9 +163,15 @@ pub(crate) struct ReplayArgs {
     /// Print the output of all services while they run
     #[arg(long, conflicts_with_all = ["exec", "export", "gdb"])]
     pub(crate) logs: bool,
-    /// The number of similar runs to make if the saved run passes; 0 repeats only the saved run [default: 16 to 64, by its saved rate]
+    /// The number of similar runs to make if the saved run passes; 0 repeats only the saved run [default: by its saved rate, 16 to 64, or 64 to 512 after `samestep flaky`]
     #[arg(long, value_name = "COUNT", conflicts_with_all = ["logs", "look"])]
     pub(crate) runs: Option<usize>,
+    /// Number of parallel runs [default: the number of cores]
+    #[arg(short, long, value_name = "COUNT")]
+    pub(crate) jobs: Option<NonZeroUsize>,
+    /// Exit with 3 instead of 0 if the result is NOT CONFIRMED: no run fails, but the runs are too few to confirm a fix
+    #[arg(long)]
+    pub(crate) strict: bool,
     /// After `samestep flaky`, the longest total time for which one run may delay its threads [default: that of the search]
     #[arg(long, value_name = "TIME", value_parser = flaky::delay)]
     pub(crate) delay: Option<Duration>,
@@ -190,6 +196,12 @@ pub(crate) struct ReplayArgs {
     /// For --exec, the program and its arguments; it has no input. For --gdb, further arguments of gdb
     #[arg(last = true, requires = "program")]
     pub(crate) command: Vec<String>,
+}
+
+impl ReplayArgs {
+    pub(crate) const fn looks_inside(&self) -> bool {
+        self.gdb.is_some() || self.strace.is_some() || self.exec.is_some()
+    }
 }
 
 fn duration(text: &str) -> Result<Duration, String> {

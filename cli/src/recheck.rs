@@ -2,9 +2,10 @@
 
 use samestep_sim::command::{ExplainedRun, FixCheck, Note, NoteKind, OtherCause, Recheck, SavedResult};
 
+use crate::replay::Verdict;
 use crate::terminal::{counted, printable};
 
-/// The last line of a replay whose later `run` did not pass. A line without its comment has no saved cause.
+/// The last sentence of a replay whose later `run` did not pass. A line without its comment has no saved cause.
 pub(crate) fn failure_text(check: &FixCheck, run: &ExplainedRun, has_saved_cause: bool) -> String {
     let event = match check.recheck.is_back {
         _ if run.is_abandoned => "a run was abandoned",
@@ -19,7 +20,7 @@ pub(crate) fn failure_text(check: &FixCheck, run: &ExplainedRun, has_saved_cause
     format!("The saved run passes, but {event} {when}. The report above shows that run.\n")
 }
 
-/// The last lines of a replay that passes. `replayer` is the command that repeats it, and `searcher` the one for a search.
+/// The evidence of a replay in which no run fails. `replayer` is the command that repeats it, and `searcher` the one for a search.
 pub(crate) fn pass_text(check: &FixCheck, replayer: &str, searcher: &str) -> String {
     let recheck = &check.recheck;
     if recheck.is_back {
@@ -40,6 +41,20 @@ pub(crate) fn pass_text(check: &FixCheck, replayer: &str, searcher: &str) -> Str
     lines.extend((check.searched > 0).then(|| format!("For a full search, run: {searcher}")));
     lines.extend(doubt(recheck).map(|doubt| format!("{doubt} For a longer search, run:\n  {longer}")));
     lines.join("\n") + "\n"
+}
+
+/// The verdict of a replay in which no run fails.
+pub(crate) fn verdict_of_pass(recheck: &Recheck) -> Verdict {
+    let runs = counted(recheck.runs, "similar run");
+    if recheck.is_back {
+        Verdict::NotConfirmed("the saved failure is still there, as a known one".to_owned())
+    } else if recheck.is_enough() {
+        Verdict::Passed(format!(
+            "an unchanged bug would probably have failed one of {runs}. A rarer bug can remain"
+        ))
+    } else {
+        Verdict::NotConfirmed(format!("an unchanged bug could have passed these {runs} too"))
+    }
 }
 
 /// No search outlasts every timeout, so a pass names its limit. `None` without an outage.

@@ -16,7 +16,7 @@ use super::{export, saved};
 use crate::Result;
 use crate::args::ReplayArgs;
 use crate::files::{RECORD, hide_from_failure, read_json};
-use crate::report::INCONCLUSIVE;
+use crate::replay::Verdict;
 use crate::subject::{FORMAT, Subject};
 use crate::terminal::{note, print, print_log_line, print_unmasked};
 
@@ -54,17 +54,20 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
         ));
     }
     let finding = Finding::new(&baseline, &baseline.node, crash, saved["file"].as_str())?;
-    let (code, text) = if finding.is_failure() {
-        (1, format!("{}\n{}", finding.headline(), finding.details(LINES_MAX)))
+    let (verdict, text) = if finding.is_failure() {
+        let text = format!("{}\n{}", finding.headline(), finding.details(LINES_MAX));
+        (Verdict::Failed("the replayed crash".to_owned()), text)
     } else {
-        let (code, verdict) = if change.is_some() {
-            (INCONCLUSIVE, "INCONCLUSIVE: this other crash passes, but the bug may only have moved")
+        let verdict = if change.is_some() {
+            Verdict::Inconclusive("this other crash passes, but the bug may only have moved".to_owned())
         } else if finding.has_gap() {
-            (INCONCLUSIVE, "INCONCLUSIVE: only a check can judge this state")
+            Verdict::Inconclusive("only a check can judge this state".to_owned())
         } else {
-            (0, "this run passes")
+            Verdict::Passed(
+                "this run passes. To test the other crashes, run `samestep crash` again".to_owned(),
+            )
         };
-        (code, format!("{}\n{}{verdict}\n", finding.scene.event(), finding.excuses().concat()))
+        (verdict, format!("{}\n{}", finding.scene.event(), finding.excuses().concat()))
     };
     if let Some(directory) = &args.export {
         let is_new = |it: &&Path| *it != Path::new("") && it.symlink_metadata().is_err();
@@ -93,7 +96,7 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
         }
     }
     print(&text);
-    Ok(code)
+    Ok(verdict.conclude(args.strict))
 }
 
 /// Prints the system calls of the command until the crash, or those of the check.

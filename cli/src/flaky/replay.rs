@@ -1,6 +1,6 @@
 //! `samestep replay` of a failure that `samestep flaky` has saved. It builds the test again.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use samestep_compose::{Counts, LoneCommand};
 use samestep_sim::command::passes_without_faults;
@@ -12,7 +12,7 @@ use super::setup::Setup;
 use crate::Result;
 use crate::args::ReplayArgs;
 use crate::files::{RECORD, read_json};
-use crate::report::INCONCLUSIVE;
+use crate::replay::{Verdict, inspect, saved_in};
 use crate::terminal::{note, print, word};
 
 pub(crate) fn is_failure(directory: &Path) -> bool {
@@ -36,7 +36,7 @@ pub(crate) fn replay(mut args: ReplayArgs) -> Result<u8> {
     let _kept = (args.gdb.is_none() || args.serve_gdb).then_some(build);
     let nodes: Vec<_> = [&mut args.gdb, &mut args.strace, &mut args.exec].into_iter().flatten().collect();
     if nodes.is_empty() {
-        return judge(&setup, &programs, &args);
+        return Ok(judge(&setup, &programs, &args)?.conclude(args.strict));
     }
     for node in nodes {
         LoneCommand::NODE.clone_into(node);
@@ -44,12 +44,13 @@ pub(crate) fn replay(mut args: ReplayArgs) -> Result<u8> {
     if programs.len() > 1 {
         note(&format!("warning: {SEVERAL_BINARIES}. This replay runs {}", likeliest.id));
     }
-    repeat(&setup, likeliest, args)
+    let (line, _) = saved_in(args.failure.as_ref())?;
+    inspect(args, setup.project(likeliest)?, &line)
 }
 
-/// Replays the failure with each program, until one fails. Returns the exit code.
-fn judge(setup: &Setup, programs: &[Program], args: &ReplayArgs) -> Result<u8> {
-    let mut codes = Vec::new();
+/// Replays the failure with each program, until one fails.
+fn judge(setup: &Setup, programs: &[Program], args: &ReplayArgs) -> Result<Verdict> {
+    let mut verdicts = Vec::new();
     for program in programs {
         if programs.len() > 1 {
             note(&format!("{SEVERAL_BINARIES}, so the replay tries each. This is {}", program.id));
@@ -58,52 +59,41 @@ fn judge(setup: &Setup, programs: &[Program], args: &ReplayArgs) -> Result<u8> {
         let passes = passes_without_faults(extent.listener(), &|test| project.define(test));
         let counts = extent.counts().filter(|_| passes);
         // A test that is now skipped, or has another name, would pass each run.
-        let code = match counts.map(|it| (setup.comparable(it), it)) {
+        let verdict = match counts.map(|it| (setup.comparable(it), it)) {
             Some((ran, Counts { skipped, .. })) if ran < setup.tests.max(1) => {
                 if programs.len() > 1 && ran.saturating_add(skipped) < setup.tests.max(1) {
                     note("it has fewer tests than the binary that failed");
                     continue;
                 }
-                print(&match ran {
-                    0 => format!("INCONCLUSIVE: {NoTest}"),
-                    _ => format!(
-                        "INCONCLUSIVE: only {ran} of the search's {} tests ran, {FEWER_TESTS}",
-                        setup.tests
-                    ),
-                });
-                INCONCLUSIVE
+                Verdict::Inconclusive(match ran {
+                    0 => NoTest.to_string(),
+                    _ => format!("only {ran} of the search's {} tests ran, {FEWER_TESTS}", setup.tests),
+                })
             }
-            _ => repeat(setup, program, args.clone())?,
+            _ => repeat(setup, program, args)?,
         };
-        if code == 0 {
+        if matches!(verdict, Verdict::Passed(_) | Verdict::NotConfirmed(_)) {
             counts.inspect(|it| print(&format!("In a run without delays, {it}.")));
             counts
                 .and_then(warning_of_skips)
                 .iter()
                 .chain(&extent.doubt())
                 .for_each(|it| print(&it.to_string()));
-        } else if code == 1 {
-            return Ok(code);
+        } else if matches!(verdict, Verdict::Failed(_)) {
+            return Ok(verdict);
         }
-        codes.push(code);
+        verdicts.push(verdict);
     }
-    Ok(codes.into_iter().max().unwrap_or_else(|| {
-        print(&format!("INCONCLUSIVE: no binary has all tests of the search, {FEWER_TESTS}"));
-        INCONCLUSIVE
-    }))
+    let without_binary =
+        || Verdict::Inconclusive(format!("no binary has all tests of the search, {FEWER_TESTS}"));
+    Ok(verdicts.into_iter().max().unwrap_or_else(without_binary))
 }
 
-fn repeat(setup: &Setup, program: &Program, args: ReplayArgs) -> Result<u8> {
-    let failure = PathBuf::from(&args.failure);
-    let (line, directory) = crate::replay::saved_in(&failure)?;
-    let replayer = format!("samestep replay {} --delay {:?}", word(&failure), setup.delay);
-    crate::replay::repeat(
-        args,
-        setup.project(program)?,
-        &line,
-        |_| setup.output(program, directory),
-        [&replayer, &setup.longer_search()],
-    )
+fn repeat(setup: &Setup, program: &Program, args: &ReplayArgs) -> Result<Verdict> {
+    let (line, directory) = saved_in(args.failure.as_ref())?;
+    let replayer = format!("samestep replay {} --delay {:?}", word(args.failure.as_ref()), setup.delay);
+    let (project, output) = (setup.project(program)?, setup.output(program, directory)?);
+    crate::replay::repeat(args, &project, &line, &output, [&replayer, &setup.longer_search()])
 }
 
 const SEVERAL_BINARIES: &str =

@@ -167,7 +167,7 @@ impl Setup {
         let names: Vec<String> = ports.iter().take(PORTS_MAX).map(|port| format!("port {port}")).collect();
         let text = format!(
             "the test's connections to {} were refused, because the simulated machine has none of your servers. Start the \
-             server inside the command: samestep flaky -- sh -c 'SERVER >/dev/null & sleep 1; \"$@\"' sh {}",
+             server inside the command: samestep flaky -- sh -c 'SERVER >/dev/null & sleep 2; \"$@\"' sh {}",
             names.join(" and "),
             self.subject.shown_command()
         );
@@ -195,6 +195,14 @@ pub(super) fn add_test_count(failure: &Path, count: u64) {
         *tests = count.into();
         let _disk_may_be_full = replace_file(&path, &format!("{record:#}\n"));
     }
+}
+
+/// The regression file of a flaky test that has this replay line.
+pub(crate) fn file_with_line(line: &str) -> Option<PathBuf> {
+    let without_comment = |line: &str| line.split(" #").next().map(str::to_owned);
+    let has_line = |text: String| text.lines().any(|it| without_comment(it) == without_comment(line));
+    let files = fs::read_dir(Path::new(REGRESSIONS).join("flaky")).ok()?.flatten().map(|it| it.path());
+    files.filter(|path| fs::read_to_string(path).is_ok_and(has_line)).min()
 }
 
 /// The variables that a replay takes from its own environment.

@@ -2,7 +2,9 @@
 
 mod evidence;
 mod gdb;
+mod verdict;
 
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use samestep_compose::{Exec, Project};
@@ -11,9 +13,9 @@ use samestep_sim::command::{ExplainedRun, FixSearch, Output, SAVED_FILE, replay}
 use crate::Result;
 use crate::args::{RESULTS, ReplayArgs};
 use crate::files::{Files, read_json};
-use crate::recheck::{failure_text, pass_text};
-use crate::report::INCONCLUSIVE;
+use crate::recheck::{failure_text, pass_text, verdict_of_pass};
 use crate::terminal::{files_text, log_printer, note, print, word};
+pub(crate) use verdict::Verdict;
 
 /// Returns the exit code.
 pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
@@ -23,19 +25,17 @@ pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
         return evidence::export((&files, &project), (args.failure.as_ref(), &line), directory, args.at)
             .map(|()| 0);
     }
+    if args.looks_inside() {
+        return inspect(args, project, &line);
+    }
     let replayer = format!("samestep replay{} {}", files.options(), word(args.failure.as_ref()));
     let searcher = format!("samestep test{}", files.options());
-    repeat(args, project, &line, |project| files.output(project, directory), [&replayer, &searcher])
+    let output = files.output(&project, directory)?;
+    Ok(repeat(&args, &project, &line, &output, [&replayer, &searcher])?.conclude(args.strict))
 }
 
-/// Repeats the run of a line, as the options say. The commands are those that repeat this replay, and that search again.
-pub(crate) fn repeat(
-    args: ReplayArgs,
-    project: Project,
-    line: &str,
-    output: impl FnOnce(&Project) -> Result<Output>,
-    [replayer, searcher]: [&str; 2],
-) -> Result<u8> {
+/// Repeats the run of a line with the option that [looks inside it](ReplayArgs::looks_inside). Returns the exit code.
+pub(crate) fn inspect(args: ReplayArgs, project: Project, line: &str) -> Result<u8> {
     if let Some(service) = &args.gdb {
         return if args.serve_gdb {
             gdb::serve(&project, line, service, args.at)
@@ -46,36 +46,58 @@ pub(crate) fn repeat(
     if let Some(service) = &args.strace {
         return evidence::strace(&project, line, service, args.at, args.logs);
     }
-    if let Some(service) = args.exec {
-        // The run of the command ends early, so only a whole one has the saved hash.
-        evidence::first_run(&project, line, None)?;
-        return project.exec(line, &Exec { at: args.at, service, words: args.command }, note);
-    }
-    let output = output(&project)?;
+    let service = args.exec.expect("an option must look inside the run");
+    // The run of the command ends early, so only a whole one has the saved hash.
+    evidence::first_run(&project, line, None)?;
+    project.exec(line, &Exec { at: args.at, service, words: args.command }, note)
+}
+
+/// Repeats the run of a line, and checks its fix. The commands are those that repeat this replay, and that search again.
+pub(crate) fn repeat(
+    args: &ReplayArgs,
+    project: &Project,
+    line: &str,
+    output: &Output,
+    [replayer, searcher]: [&str; 2],
+) -> Result<Verdict> {
     let search = FixSearch {
         similar_runs: args.runs.or(args.logs.then_some(0)),
         neighbours: neighbours(line, &output.directory),
         has_short_runs: project.has_short_runs(),
+        jobs: args.jobs.map(NonZeroUsize::get),
         snapshots: Project::SNAPSHOTS,
     };
     let (run, check) =
-        replay(line, &output, args.logs.then(log_printer), &search, &|test| project.define(test))?;
+        replay(line, output, args.logs.then(log_printer), &search, &|test| project.define(test))?;
     run.changes.iter().for_each(|warning| note(&warning.to_string()));
     print(&format!("{}{}", run.text, files_text(run.directory.as_ref())));
-    let Some(check) = check else { return Ok(exit_code(&run)) };
+    let has_saved_cause = line.contains('#');
+    let Some(check) = check else {
+        return Ok(match run.failure {
+            Some(_) => verdict_of_failure(&run, "the replayed run"),
+            None if search.similar_runs == Some(0) || !has_saved_cause => {
+                Verdict::Passed("the replayed run. No other run was made".to_owned())
+            }
+            None => Verdict::NotConfirmed("the saved failure is still there, as a known one".to_owned()),
+        });
+    };
     if let Some(limit) = args.delay {
         print(&format!("Each similar run could have delays of up to {limit:?} in all, which --delay sets."));
     }
     if run.failure.is_some() {
-        print(&failure_text(&check, &run, line.contains('#')));
-    } else {
-        print(&pass_text(&check, replayer, searcher));
+        print(&failure_text(&check, &run, has_saved_cause));
+        return Ok(verdict_of_failure(&run, "a new run"));
     }
-    Ok(exit_code(&run))
+    print(&pass_text(&check, replayer, searcher));
+    Ok(verdict_of_pass(&check.recheck))
 }
 
-fn exit_code(run: &ExplainedRun) -> u8 {
-    if run.is_abandoned { INCONCLUSIVE } else { run.failure.is_some().into() }
+fn verdict_of_failure(run: &ExplainedRun, which: &str) -> Verdict {
+    if run.is_abandoned {
+        Verdict::Inconclusive(format!("{which} was abandoned"))
+    } else {
+        Verdict::Failed(which.to_owned())
+    }
 }
 
 /// The saved lines of all failures in `directory` and in its fellow shards, if `line` is one of them. Each search clears
@@ -144,6 +166,14 @@ fn find(args: &ReplayArgs) -> Result<(Files, String, PathBuf)> {
     if path.is_dir() || !args.failure.starts_with(|letter: char| letter.is_ascii_digit()) {
         let (line, directory) = saved_in(path)?;
         return Ok((Files::of_failure(path, args.project.selection(&[]))?, line, directory));
+    }
+    if let Some(file) = crate::flaky::file_with_line(&args.failure) {
+        return Err(format!(
+            "this line is from {}, which does not have its test command. Run `samestep flaky -- COMMAND` with the command \
+             that found it: that search repeats the line first",
+            file.display()
+        )
+        .into());
     }
     let meant = Path::new(RESULTS).join(path);
     let files = Files::find(args.project.selection(&[])).map_err(|error| {

@@ -268,6 +268,9 @@ impl Report {
     fn conclusion(&self) -> (&'static str, String) {
         let runs = self.crash.as_ref().map_or_else(|| counted(self.runs, "run"), CrashSummary::extent);
         match self.verdict {
+            Verdict::Inconclusive if self.reason_kind == Some(Doubt::Stopped) => {
+                ("INCONCLUSIVE", format!("{}, after {runs}", Doubt::Stopped))
+            }
             Verdict::Inconclusive => ("INCONCLUSIVE", self.reason.clone().unwrap_or_default()),
             Verdict::Failed => ("FAILED", format!("{} of {runs}", self.failed_runs)),
             Verdict::Passed => {
@@ -289,7 +292,7 @@ impl Report {
                     let whole = match self.evidence.branched_runs {
                         0 => String::new(),
                         count => format!(
-                            ". {} began at the start of the command, with new hash seeds, and the others after its start-up",
+                            ". {} began at the start of the command, with new hash seeds and random numbers, and the others after its start-up",
                             counted(self.runs.saturating_sub(count), "run")
                         ),
                     };

@@ -55,7 +55,7 @@ fn a_race_is_found_wherever_the_start_up_ends() {
 #[test]
 fn a_pass_counts_the_runs_from_the_start_of_the_command() {
     let project = require!(runner_with(r#"load("test_a.py"); libraries(0); calm();"#));
-    let text = project.expect("flaky --runs 15 -- ./subject", 0, "3 runs began at the start of the command");
+    let text = project.expect("flaky --runs 15 -- ./subject", 0, "5 runs began at the start of the command");
     let delayed =
         text.split(" of them with delays").next().and_then(|it| it.rsplit(' ').next()?.parse().ok());
     assert!(delayed > Some(2) && !text.contains("start-up of the command"), "{text}");
@@ -88,6 +88,28 @@ fn a_search_stops_using_a_point_that_its_runs_do_not_reach() {
         race();"#;
     let project = require!(runner_with(body));
     project.expect("flaky --runs 48 --shrink 0 -- ./subject", 1, "the worker is late");
+}
+
+#[test]
+fn the_sweep_finds_a_late_worker_among_idle_threads_and_before_the_branch_point() {
+    let own = r#"load("test_a.py"); libraries(0);"#;
+    let idle =
+        "for (int i = 0; i < 20; i++) { pthread_t it; pthread_create(&it, 0, (void *)pause, 0); } sleep(2);";
+    for body in [
+        format!("{own} {idle} micros = 300000; race();"),
+        format!("pool(); {idle} {own} micros = 300000; pooled_race();"),
+        format!(r#"if (!fork()) return !!work("up"); usleep(300000); {own} micros = 0; check();"#),
+    ] {
+        let project = require!(runner_with(&body));
+        project.expect("flaky --runs 5 --shrink 0 -- ./subject", 1, "the worker is late");
+    }
+}
+
+#[test]
+fn a_value_that_the_start_up_draws_varies_in_a_test_without_threads() {
+    let body = r#"unsigned char byte; getentropy(&byte, 1); load("test_a.py"); return 0;"#;
+    let project = require!(runner_with(body));
+    project.expect("flaky --runs 64 -- ./subject", 0, "50 runs began at the start of the command");
 }
 
 /// A program that opens files of code as an interpreter does.

@@ -26,7 +26,8 @@ fn a_saved_failure_of_each_fault_replays_the_same_crash() {
         let output = project.command("replay sim-failures/1").output().unwrap();
         let [story, warnings] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
         assert_eq!(output.status.code(), Some(1), "{name}: {warnings}{story}");
-        assert_eq!(facts(&story), facts(&golden("report.txt")), "{name}");
+        let story = story.strip_suffix("FAILED: the replayed crash\n").expect(&story);
+        assert_eq!(facts(story), facts(&golden("report.txt")), "{name}");
         if name == "full-disk-before-a-hole" {
             assert!(warnings.contains("may differ from the saved one"), "{warnings}");
         } else {

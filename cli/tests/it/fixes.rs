@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use samestep_test_support::{Missing, require};
+use samestep_test_support::{Missing, c, require};
 
 use crate::project::Project;
 
@@ -115,6 +115,67 @@ fn runs_from_a_snapshot_are_evidence_only_if_the_failure_had_several_starts() {
 }
 
 /// Each server leaves a lock that breaks its next start.
+#[test]
+fn a_fix_whose_last_upload_can_fail_is_rejected() {
+    let service = |role| {
+        format!(
+            "{{command: /app/subject {role}, volumes: ['.:/app:ro', /data], init: true, stop_grace_period: 60s}}"
+        )
+    };
+    let project = require!(Project::new(&format!(
+        "services: {{store: {}, collector: {}, c: {{command: sleep 4}}}}
+x-samestep: {{clients: [c], duration: 4s, faults: {{spare: [store], without: [crash, partition, pause]}}}}",
+        service("store"),
+        service("collector")
+    )));
+    let build =
+        |stop: &str| c::compile(&project.path(""), "subject", &COLLECTOR.replace("STOP", stop), &["-w"]);
+    build("return 0");
+    project.expect("test --fail-fast", 1, "the buffer is lost");
+    build("if (!upload()) return 0");
+    project.expect("replay sim-failures/1", 1, "and then their connection is reset");
+    build("while (!upload()) sleep(1)");
+    project.expect("replay sim-failures/1", 0, "did not come back");
+}
+
+/// The file `buffer` shows that the collector has ended without a last upload.
+const COLLECTOR: &str = r#"
+#include <fcntl.h>
+#include <netdb.h>
+#include <signal.h>
+#include <stdio.h>
+#include <unistd.h>
+int upload(void) {
+    struct addrinfo *store, hints = {.ai_family = AF_INET, .ai_socktype = SOCK_STREAM};
+    char reply[4];
+    int link = socket(AF_INET, SOCK_STREAM, 0);
+    int is_done = !getaddrinfo("store", "80", &hints, &store) && !connect(link, store->ai_addr, store->ai_addrlen)
+        && write(link, "data", 4) == 4 && recv(link, reply, 4, MSG_WAITALL) == 4;
+    close(link);
+    return is_done;
+}
+int main(int count, char **words) {
+    sigset_t stop = {1 << (SIGTERM - 1)};
+    signal(SIGPIPE, SIG_IGN);
+    if (words[1][0] == 's') {
+        struct sockaddr_in address = {AF_INET, htons(80)};
+        int listener = socket(AF_INET, SOCK_STREAM, 0);
+        bind(listener, (void *)&address, sizeof address), listen(listener, 8);
+        for (char data[4];;) {
+            int link = accept(listener, 0, 0);
+            if (recv(link, data, 4, MSG_WAITALL) == 4) write(link, data, 4);
+            close(link);
+        }
+    }
+    sigprocmask(SIG_BLOCK, &stop, 0);
+    if (open("/data/buffer", O_CREAT | O_EXCL, 0600) < 0) return puts("the buffer is lost"), 1;
+    upload();
+    sigwait(&stop, &count);
+    STOP;
+    return unlink("/data/buffer");
+}
+"#;
+
 fn servers(names: &[&str]) -> Result<Project, Missing> {
     let service = |name: &&str| format!("{name}: {{command: /main, volumes: [./{name}:/main], init: true}}");
     let project = Project::new(&format!(

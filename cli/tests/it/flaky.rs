@@ -41,7 +41,29 @@ fn a_sleep_needs_its_delay_and_a_longer_sleep_is_no_fix() {
     compile(&project, &SLEEPER.replace("WAIT", "usleep(600000)"));
     project.expect("replay sim-failures/1", 1, "the saved cause came back");
     compile(&project, &SLEEPER.replace("WAIT", "pthread_join(other, 0)"));
-    project.expect("replay sim-failures/1", 0, "did not come back in 64 similar runs");
+    let last_line = |options: &str, code| {
+        let output = project.command(&format!("replay sim-failures/1 {options}")).output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{options}");
+        String::from_utf8(output.stdout)
+            .unwrap()
+            .lines()
+            .last()
+            .unwrap()
+            .split(':')
+            .next()
+            .unwrap()
+            .to_owned()
+    };
+    assert_eq!(last_line("--strict --jobs 1", 0), "PASSED");
+    assert_eq!(last_line("--runs 1", 0), "NOT CONFIRMED");
+    assert_eq!(last_line("--runs 1 --strict", 3), "NOT CONFIRMED");
+    assert_eq!(last_line("--runs 0 --strict", 0), "PASSED");
+    compile(&project, &SLEEPER.replace("WAIT", "usleep(50000)"));
+    assert_eq!(last_line("", 1), "FAILED");
+
+    let line = project.read("sim-failures/1/regression.txt");
+    let in_clone = project.command("replay").arg(line.trim_end()).output().unwrap();
+    assert!(String::from_utf8(in_clone.stderr).unwrap().contains("Run `samestep flaky -- COMMAND`"));
 }
 
 #[test]

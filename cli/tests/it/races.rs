@@ -82,7 +82,7 @@ void *add(void *unused) { for (int item = 1; item <= 12; item++) { done = item; 
 int main(void) {
     pthread_t worker;
     pthread_create(&worker, 0, add, 0);
-    usleep(500);
+    usleep(400);
     if (done > 4 && total != 5 * done) { puts("the total lacks an item"); return 1; }
     pthread_join(worker, 0);
 }

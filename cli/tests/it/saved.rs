@@ -24,7 +24,7 @@ fn a_fix_is_compared_with_the_saved_rate() {
         0,
         "does not confirm the fix, because the runs are too few",
     );
-    let longer = text.rsplit_once("samestep ").unwrap().1;
+    let longer = text.rsplit_once("samestep ").unwrap().1.lines().next().unwrap();
     assert!(!project.expect(longer, 0, "did not come back").contains("does not confirm"));
     assert!(!project.expect("replay sim-failures/1 --runs 0", 0, "passes").contains("come back"));
 }

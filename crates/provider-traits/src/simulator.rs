@@ -158,6 +158,8 @@ pub const FIRST_CALL_SITE: u32 = 0xFF00_0000;
 pub const CALL_SITE_THREADS: u32 = 1 << 13;
 /// The first site in the row of clock reads.
 pub const FIRST_CLOCK_SITE: u32 = FIRST_CALL_SITE + 1025 * CALL_SITE_THREADS;
+/// The first site in the row for the end of the call in which a thread waits at a branch point.
+pub const FIRST_EARLY_CALL_SITE: u32 = FIRST_CLOCK_SITE + CALL_SITE_THREADS;
 /// The first site of the row before exit_group(2).
 pub const FIRST_EXIT_SITE: u32 = FIRST_CALL_SITE + (2 * 231 + 1) * CALL_SITE_THREADS;
 
@@ -179,6 +181,10 @@ pub enum SiteNote {
     Race,
     /// During a stall, another thread was in a loop that cannot be preempted. The run ends without a valid verdict.
     Blocks,
+    /// A thread or a goroutine has started or woken here.
+    Wakes,
+    /// The last such event was shortly before or during a sleep of another thread, which had this length.
+    Overlaps(Duration),
 }
 
 /// The code sites of a run. A site is an instruction of an executable that accesses memory.

@@ -34,6 +34,8 @@ pub struct Access {
     pub is_tested: bool,
     /// Whether it is the first access of its function, where a goroutine can begin.
     pub is_entry: bool,
+    /// Whether a goroutine in tested code has just ended a wait, or begins a closure.
+    pub is_wake: bool,
     pub kind: AccessKind,
     pub base: Base,
     /// A register and its factor.
@@ -102,6 +104,8 @@ pub enum HitKind {
     /// Before the system call with this number.
     BeforeCall(u16),
     AfterCall(u16),
+    /// After a call that has begun before the branch point. Older replay lines do not count it among the hits of that call.
+    AfterEarlyCall(u16),
     /// Before a read of a clock, unless that is a system call with a site of its own.
     ClockRead,
 }
@@ -126,6 +130,10 @@ pub enum SiteReport {
     Race(u32),
     /// The program ends as stuck, perhaps only because it waits for the thread that is stalled at this site.
     Blocks(u32),
+    /// A thread or a goroutine has started or woken at this site.
+    Wakes(u32),
+    /// The last such event at this site was shortly before or during a sleep of another thread, which had this length.
+    Overlaps(u32, Duration),
     /// During the stall of one thread, another touches its operand. Only with [`Start::records_stacks`](super::Start::records_stacks).
     Touches { stalled: u32, thread: u32, stack: Stack },
 }

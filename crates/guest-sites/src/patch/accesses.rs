@@ -30,6 +30,8 @@ pub struct Accesses {
     /// Sorted, and without overlaps.
     functions: Vec<Function>,
     lacks_functions: bool,
+    /// The addresses of the functions in which a goroutine waits.
+    waits: BTreeSet<u64>,
 }
 
 /// The stated address of a section, and its offsets in the file.
@@ -43,6 +45,8 @@ struct Function {
     offsets: Range<u32>,
     goroutine: Option<Goroutine>,
     is_tested: bool,
+    /// Whether it is a closure of Go, with which most goroutines begin.
+    is_closure: bool,
     accesses: OnceLock<Vec<Access>>,
 }
 
@@ -68,7 +72,12 @@ impl Accesses {
                 let is_tested = tested.iter().any(|package| {
                     it.name.strip_prefix(package).is_some_and(|rest| rest.starts_with(['.', '_']))
                 });
-                Some(Function { is_tested, ..text.function(it.addresses, go.map(GoTable::goroutine))? })
+                let is_closure = it.name.contains(".func") || it.name.contains(".gowrap");
+                Some(Function {
+                    is_tested,
+                    is_closure,
+                    ..text.function(it.addresses, go.map(GoTable::goroutine))?
+                })
             })
             .collect();
         let of_sanitizer = runtime_functions(&elf);
@@ -82,7 +91,17 @@ impl Accesses {
             && of_sanitizer.is_empty()
             && text.offsets.len() > 2 * known_bytes + STARTUP_BYTES_MAX;
         let [hash @ .., _, _, _, _] = inode_by_name(name).to_le_bytes();
-        Some(Self { file, first_site: u32::from_le_bytes(hash), text, constants, functions, lacks_functions })
+        let waits = go.into_iter().flat_map(GoTable::functions).filter(|it| GO_WAITS.contains(&it.name));
+        let waits = waits.map(|it| it.addresses.start).collect();
+        Some(Self {
+            file,
+            first_site: u32::from_le_bytes(hash),
+            text,
+            constants,
+            functions,
+            lacks_functions,
+            waits,
+        })
     }
 
     /// Whether most of the code is in no known function, and so has no sites.
@@ -113,14 +132,24 @@ impl Accesses {
         let address = self.text.address + u64::from(function.offsets.start - self.text.offsets.start);
         let code = Location { address, offsets: function.offsets.clone() }.section(&self.file);
         let instructions = reachable::instructions(code, self.constants.section(&self.file));
+        let is_wait = |it: &&Instruction| {
+            function.is_tested && it.is_call_near() && self.waits.contains(&it.near_branch_target())
+        };
+        let wakes: Vec<u64> =
+            instructions.iter().flatten().filter(is_wait).map(Instruction::next_ip).collect();
         let describe = |instruction: &Instruction| {
+            let is_wake = wakes.contains(&instruction.ip());
             let is_tail_call =
                 instruction.is_jmp_near() && code.from(instruction.near_branch_target()).is_empty();
             let access = if instruction.mnemonic() == Mnemonic::Call || is_tail_call {
                 arguments(function.goroutine.is_some())
             } else {
                 operand(instruction)
-            }?;
+            };
+            // A goroutine can be late even if it touches nothing but its stack.
+            let stack =
+                Access { base: Base::Register(number(Register::RSP)?), length: 8, ..Access::default() };
+            let access = access.or(is_wake.then_some(stack))?;
             let offset = self.text.offset_of(instruction.ip())?;
             Some(Access {
                 site: self.first_site.wrapping_add(offset),
@@ -128,12 +157,14 @@ impl Accesses {
                 first_byte: self.file[offset as usize],
                 goroutine: function.goroutine,
                 is_tested: function.is_tested,
+                is_wake,
                 ..access
             })
         };
         let mut accesses: Vec<Access> = instructions.iter().flatten().filter_map(describe).collect();
         if let Some(first) = accesses.first_mut() {
             first.is_entry = true;
+            first.is_wake |= function.is_tested && function.is_closure;
         }
         accesses
     }
@@ -159,6 +190,7 @@ impl Location {
             offsets,
             goroutine,
             is_tested: false,
+            is_closure: false,
             accesses: OnceLock::new(),
         })
     }
@@ -245,6 +277,14 @@ fn is_go_runtime(name: &str) -> bool {
             .map_or(name.starts_with("race"), |(package, _)| PACKAGES.contains(&package))
 }
 
+const GO_WAITS: &[&str] = &[
+    "runtime.chanrecv1",
+    "runtime.chanrecv2",
+    "runtime.selectgo",
+    "sync.(*Cond).Wait",
+    "sync.(*WaitGroup).Wait",
+    "time.Sleep",
+];
 /// The code without unwind information that a C compiler adds to each file.
 const STARTUP_BYTES_MAX: usize = 512;
 /// Calls into these libraries are sites of their callers. The last is that of .NET, which notices breakpoints.

@@ -42,12 +42,14 @@ pub(crate) struct TestPolicy {
     pub(crate) judges_baseline: bool,
     /// Whether a saved failure that passes gets similar runs.
     pub(crate) has_similar_runs: bool,
-    /// Their number, if the rate of the failure does not decide it.
+    /// Their least number, if it is not the usual one. A replay then makes many more if the rate of the failure needs them.
     pub(crate) similar_runs: Option<usize>,
     /// Whether the check of a fix tolerates the other causes of the same search.
     pub(crate) tolerates_other_causes: bool,
     /// Whether the runs begin at different fractions of a second.
     pub(crate) varies_fraction: bool,
+    /// Whether the search begins with a sweep over late workers.
+    pub(crate) sweeps_workers: bool,
 }
 
 impl TestPolicy {
@@ -57,7 +59,9 @@ impl TestPolicy {
             TestKind::Rust => Self::default(),
             TestKind::Services => Self { tolerates_other_causes: true, ..supervised },
             // The usual wrong fix of a test is a longer sleep, which makes its failure much rarer.
-            TestKind::Lone { .. } => Self { similar_runs: Some(64), varies_fraction: true, ..supervised },
+            TestKind::Lone { .. } => {
+                Self { similar_runs: Some(64), varies_fraction: true, sweeps_workers: true, ..supervised }
+            }
         }
     }
 }

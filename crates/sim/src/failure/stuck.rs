@@ -69,7 +69,7 @@ impl Activity {
             (NOTHING, _) => "the test, between two tasks,".to_owned(),
             (_, Some(node)) if self.has_services.load(Ordering::Relaxed) => {
                 return format!(
-                    "  {node} has computed for {seconds} s without a wait, so it may be in a busy loop"
+                    "  {node} has not waited for {seconds} s of real time: your machine is loaded, or it is in a busy loop"
                 );
             }
             (task, Some(node)) => format!("{node} (task {task})"),

@@ -33,7 +33,7 @@ pub(crate) use nodes::Leaving;
 pub use partition::{Partition, PartitionId};
 pub(crate) use tcp::connection::EndId;
 pub(crate) use tcp::listen::{Accepted, ListenerId};
-pub(crate) use tcp::send_faults::{Cut, SendFaults};
+pub(crate) use tcp::send_faults::{Cut, Recovery, SendFaults};
 pub(crate) use udp::SocketId;
 
 use crate::kernel::time::SimTime;

@@ -383,8 +383,8 @@ impl Simulator for NodeHandle {
 
     fn note_site(&self, site: u32, note: SiteNote) {
         enter(self.world, |core| {
-            let is_on_server = self.node.is_some_and(|node| core.kernel.progress.can_crash(node));
-            core.programs.sites.note(site, note, is_on_server);
+            let server = self.node.filter(|node| core.kernel.progress.can_crash(*node));
+            core.programs.sites.note(site, note, server, core.programs.marks.position);
         });
     }
 }

@@ -361,6 +361,16 @@ impl Choices {
         self.decide(family, site, |_| given.unwrap_or(0))
     }
 
+    /// Like [`Self::given`], but no decision if the tape lacks the entry. So older lines keep the numbers of their branches.
+    pub(crate) fn given_if_present(&mut self, family: ChoiceFamily, site: u32) -> u64 {
+        let tape = if let Source::Taped(tape) = &self.source { tape } else { &self.branches };
+        if tape.contains_key(&ChoiceKey { family, place: site, number: 0 }) {
+            self.given(family, site)
+        } else {
+            0
+        }
+    }
+
     /// The code sites that can have another outcome than the default one.
     pub(crate) fn code_sites(&self) -> Vec<u32> {
         code_sites_of(if let Source::Taped(tape) = &self.source { tape } else { &self.branches })

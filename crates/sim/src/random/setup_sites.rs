@@ -48,6 +48,8 @@ pub(crate) const FRACTION: u32 = 2_040;
 pub(crate) const LATE_TIMERS: u32 = 2_041;
 pub(crate) const RANDOM_SALT: u32 = 2_042;
 pub(crate) const ORDER_SALT: u32 = 2_043;
+/// Whether a connection is reset at one of the first sends after each stop signal and each outage.
+pub(crate) const CUTS_RECOVERY: u32 = 2_050;
 /// The variables of `vary`.
 pub(crate) const SETTINGS: Range<u32> = 2_100..2_200;
 /// The first of the numbers of members.

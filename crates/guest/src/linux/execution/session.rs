@@ -187,7 +187,7 @@ impl Session {
         for (id, report) in reports {
             match (report, self.members.contains_key(&id)) {
                 (Report::Sdk(report), _) => self.sdk().handle(report),
-                (Report::Site(report), _) => self.sites().take(report),
+                (Report::Site(report), _) => super::sites::take(report),
                 (Report::Children(ids), _) => self.first_program().registration.set_children(&ids),
                 (Report::Killed(child, name), _) => self.first_program().registration.log_kill(child, &name),
                 (report, true) => sorted.entry(id).or_default().push(report),

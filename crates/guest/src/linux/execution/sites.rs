@@ -89,25 +89,6 @@ impl Sites {
         self.simulator.skip_site_hits(site)
     }
 
-    pub(super) fn take(&self, report: SiteReport) {
-        match report {
-            SiteReport::Shared(sites) => {
-                for SharedSite { site, is_store, is_atomic } in sites {
-                    self.simulator.note_site(site, SiteNote::Shared { is_store, is_atomic });
-                }
-            }
-            SiteReport::Call(site) => self.simulator.note_site(site, SiteNote::Calls(1)),
-            SiteReport::ClockReads(site, count) => self.simulator.note_site(site, SiteNote::Calls(count)),
-            SiteReport::Tested(site) => self.simulator.note_site(site, SiteNote::Tested),
-            SiteReport::Race(site) => self.simulator.note_site(site, SiteNote::Race),
-            SiteReport::Blocks(site) => self.simulator.note_site(site, SiteNote::Blocks),
-            SiteReport::Touches { stalled, thread, stack } => {
-                let location = symbols::own_frames(&stack, 1).concat();
-                self.simulator.log_meanwhile(stalled, &format!("thread {thread} is in {location}"));
-            }
-        }
-    }
-
     fn warn_of_missing_sites(&self, path: &[u8]) {
         let text = format!(
             "races are not searched in {:?}, because most of its code has no unwind information. \
@@ -115,6 +96,29 @@ impl Sites {
             String::from_utf8_lossy(path)
         );
         self.simulator.warn(&text, &text);
+    }
+}
+
+/// Passes on a report. A run without a plan can have those about wakes.
+pub(super) fn take(report: SiteReport) {
+    let simulator = simulator::current().expect("only a kernel in a simulator must have sites");
+    match report {
+        SiteReport::Shared(sites) => {
+            for SharedSite { site, is_store, is_atomic } in sites {
+                simulator.note_site(site, SiteNote::Shared { is_store, is_atomic });
+            }
+        }
+        SiteReport::Call(site) => simulator.note_site(site, SiteNote::Calls(1)),
+        SiteReport::ClockReads(site, count) => simulator.note_site(site, SiteNote::Calls(count)),
+        SiteReport::Tested(site) => simulator.note_site(site, SiteNote::Tested),
+        SiteReport::Race(site) => simulator.note_site(site, SiteNote::Race),
+        SiteReport::Blocks(site) => simulator.note_site(site, SiteNote::Blocks),
+        SiteReport::Wakes(site) => simulator.note_site(site, SiteNote::Wakes),
+        SiteReport::Overlaps(site, sleep) => simulator.note_site(site, SiteNote::Overlaps(sleep)),
+        SiteReport::Touches { stalled, thread, stack } => {
+            let location = symbols::own_frames(&stack, 1).concat();
+            simulator.log_meanwhile(stalled, &format!("thread {thread} is in {location}"));
+        }
     }
 }
 
@@ -136,7 +140,9 @@ fn describe(hit: &Hit, action: SiteAction) -> Option<ThreadEvent> {
         HitKind::ClockRead => format!("stalls for {time} before it reads the clock"),
         HitKind::Start => format!("starts {time} late, after its creation"),
         HitKind::BeforeCall(number) => format!("stalls for {time} before {}", name(number)),
-        HitKind::AfterCall(number) => format!("stalls for {time} after {}", name(number)),
+        HitKind::AfterCall(number) | HitKind::AfterEarlyCall(number) => {
+            format!("stalls for {time} after {}", name(number))
+        }
     };
     let (thread, is_start) = (hit.thread, hit.kind == HitKind::Start);
     Some(ThreadEvent {

@@ -5,16 +5,29 @@
 
 use std::time::Duration;
 
-use samestep_provider_traits::simulator::{CALL_SITE_THREADS, FIRST_CALL_SITE, FIRST_CLOCK_SITE};
+use samestep_provider_traits::simulator::{
+    CALL_SITE_THREADS, FIRST_CALL_SITE, FIRST_CLOCK_SITE, FIRST_EARLY_CALL_SITE,
+};
 
-use super::{current, question, recorded_stack, report, stall, with, with_kernel};
+use super::{current, question, recorded_stack, report, stall, wakes, with, with_kernel};
 use crate::linux::kernel::ThreadId;
 use crate::linux::wire::{Hit, HitKind, Reply, Report, SharedSite, SiteFault, SiteMode, SiteReport, Step};
 
 /// Runs `call`, the system call with this number, with a possible delay on each side.
 pub(crate) fn around_call(number: i64, call: impl FnOnce()) {
-    let is_site = with(|process| process.kernel.node.delay_sites.is_some()) && !LOCAL_CALLS.contains(&number);
+    let (has_sites, has_marks) =
+        with(|process| (process.kernel.node.delay_sites.is_some(), process.marks.is_some()));
+    let is_site = (has_sites || has_marks) && !LOCAL_CALLS.contains(&number);
     let Some(short) = u16::try_from(number).ok().filter(|it| is_site && *it < CALLS) else { return call() };
+    let call = || wakes::around_call(number, site_of(HitKind::AfterCall(short), current()), call);
+    let is_killed = || with(|process| process.kernel.thread(current()).signals.is_killed);
+    if !has_sites {
+        call();
+        if !is_killed() {
+            maybe_stall(HitKind::AfterEarlyCall(short));
+        }
+        return;
+    }
     let has_rivals = || with(|process| process.kernel.has_concurrent_work());
     if has_rivals() {
         maybe_stall(HitKind::BeforeCall(short));
@@ -28,7 +41,6 @@ pub(crate) fn around_call(number: i64, call: impl FnOnce()) {
         }
         count_clock_reads(site, 1);
     }
-    let is_killed = || with(|process| process.kernel.thread(current()).signals.is_killed);
     // Another thread can end the process during the stall. The call then never happens.
     if is_killed() {
         return;
@@ -88,6 +100,7 @@ pub(crate) fn before_atomic(context: usize) {
 /// Decides whether a thread that the calling one has created starts late.
 pub(crate) fn plan_start(thread: ThreadId) {
     question::note_creation(thread);
+    wakes::note_thread(site_of(HitKind::Start, thread), thread);
     if let Some(delay) = decide(HitKind::Start, thread) {
         with_kernel(|kernel| kernel.node.late_starts.insert(thread, delay));
     }
@@ -185,6 +198,7 @@ fn site_of(kind: HitKind, thread: ThreadId) -> u32 {
         HitKind::Start => 0,
         HitKind::BeforeCall(number) => 2 * number + 1,
         HitKind::AfterCall(number) => 2 * number + 2,
+        HitKind::AfterEarlyCall(_) => return FIRST_EARLY_CALL_SITE + thread.number() % CALL_SITE_THREADS,
         HitKind::ClockRead => return FIRST_CLOCK_SITE + thread.number() % CALL_SITE_THREADS,
     };
     FIRST_CALL_SITE + u32::from(row) * CALL_SITE_THREADS + thread.number() % CALL_SITE_THREADS

@@ -6,10 +6,13 @@
 //! runs focus on sites with rare ones. The others explore the sites that were tried least, or only the plain stores
 //! among them, which end most lost updates.
 //!
+//! A run first draws a service, mostly a server, because the interpreter of a client can have nearly all sites.
+//!
 //! If servers sync, some runs have stalls that end in a crash. These prefer the servers' locks.
 
 mod delays;
 mod orders;
+pub(super) mod sweep;
 
 use std::collections::BTreeMap;
 
@@ -18,12 +21,14 @@ use samestep_provider_traits::simulator::{CALL_SITE_THREADS, FIRST_CALL_SITE};
 use crate::campaign::replay_line::Replay;
 use crate::campaign::search::branches::index;
 use crate::failure::note::{Note, NoteKind};
+use crate::kernel::NodeId;
 use crate::random::choice::{Tape, code_key, last_branch};
 use crate::random::stream::Stream;
 use crate::run::RunReport;
 use crate::run::request::{Outcome, Request, Scenario};
-use crate::world::nodes::code_sites::{SitesSeen, StallCrashes};
+use crate::world::nodes::code_sites::{SitesSeen, StallCrashes, node_bit};
 use crate::world::nodes::delays::is_exit;
+use crate::world::nodes::wakes::Wakes;
 pub(super) use delays::{DelayAim, total_of_turn};
 
 #[derive(Clone)]
@@ -39,6 +44,10 @@ pub(super) struct SiteCorpus {
     pub(super) has_syncs: bool,
     /// Whether breakpoints alone have changed a run. No later run has any.
     pub(super) is_noticed: bool,
+    /// The [bits](node_bit) of the nodes that have had a fault at a site.
+    stalled_nodes: u64,
+    /// The goroutines of the first survey, until their sweep is planned.
+    pub(super) wakes: Wakes,
     /// The warnings of the surveys, by their causes.
     pub(super) warnings: BTreeMap<String, String>,
 }
@@ -54,7 +63,8 @@ struct Site {
     is_start: bool,
     is_exit: bool,
     is_tested: bool,
-    is_on_server: bool,
+    /// The [bits](node_bit) of the servers that have it.
+    servers: u64,
     is_atomic: bool,
     /// Whether a stall here has made a run invalid. It is not chosen again.
     is_blocking: bool,
@@ -86,6 +96,8 @@ impl SiteCorpus {
             has_executables: false,
             has_syncs: false,
             is_noticed: false,
+            stalled_nodes: 0,
+            wakes: Wakes::default(),
             warnings: BTreeMap::new(),
         }
     }
@@ -94,7 +106,10 @@ impl SiteCorpus {
         let Some(events_per_boot) = report.events.checked_div(report.code_sites.boots) else { return };
         self.has_executables = true;
         self.has_syncs |= report.work.as_ref().is_some_and(|work| work.syncs > 0);
-        self.add_counts(&report.code_sites);
+        // Only a survey knows the kinds of the sites of a sweep.
+        if self.is_surveyed() {
+            self.add_counts(&report.code_sites);
+        }
         let request = replay.request();
         let rank = (self.next_survey == 0 && request.outline.length.is_some(), events_per_boot);
         let is_best = self.sample.as_ref().is_none_or(|best| rank > best.rank);
@@ -112,6 +127,9 @@ impl SiteCorpus {
         let report = scenario.run(&Request { is_survey: true, ..sample.request }).report;
         self.is_noticed = report.hash != sample.hash;
         self.add_counts(&report.code_sites);
+        if !self.is_surveyed() && !self.is_noticed {
+            self.wakes = report.code_sites.wakes;
+        }
         self.next_survey = 2 * runs;
         if !self.is_noticed {
             self.warnings.extend(report.diagnostics.warnings);
@@ -151,15 +169,29 @@ impl SiteCorpus {
     }
 
     /// One line on the depth of this search, if it has sites or has ended before its first survey.
-    pub(super) fn note(&self, first_runs: usize) -> Option<Note> {
+    pub(super) fn note(&self, made: usize, first_runs: usize) -> Option<Note> {
         if self.has_executables && self.next_survey == 0 {
-            let text = format!("races inside executables, which need more than {first_runs} runs");
+            let text =
+                format!("races inside executables, which need more than {} runs", first_runs.max(made));
             return Some(NoteKind::NotTried.note(text));
         }
         let (hit, all) = (self.sites.values().filter(|site| site.has_had_fault).count(), self.sites.len());
         let text =
             format!("threads were stopped at {hit} of the {all} instructions that touched shared data");
         self.has_sites().then(|| NoteKind::Detail.note(text))
+    }
+
+    /// Names the `services` that are servers with sites, and that no run has stalled.
+    pub(super) fn note_of_servers(&self, services: &[String]) -> Option<Note> {
+        let unstalled = self.servers() & !self.stalled_nodes;
+        let services = (0..).zip(services).filter(|(node, _)| node_bit(NodeId(*node)) & unstalled != 0);
+        let names: Vec<&str> = services.map(|(_, name)| name.as_str()).collect();
+        let text = format!("races between the threads of {}, which need more runs", names.join(", "));
+        (self.has_sites() && !names.is_empty()).then(|| NoteKind::NotTried.note(text))
+    }
+
+    fn servers(&self) -> u64 {
+        self.sites.values().fold(0, |all, site| all | site.servers)
     }
 
     pub(super) const fn is_surveyed(&self) -> bool {
@@ -196,15 +228,32 @@ impl SiteCorpus {
 
     /// The entries that add stalls to a run. `None` if no site can have one.
     pub(super) fn choose(&mut self) -> Option<Tape> {
+        let server = self.draw_server();
+        let is_drawn = |site: &Site| server.is_none_or(|bit| site.servers & bit != 0);
         let mut tape = match index(&mut self.random, 8) {
-            0..3 => self.focus(),
-            3..5 => self.explore(|site| site.is_store),
+            0..3 => self.focus(is_drawn),
+            3..5 => self.explore(|site| is_drawn(site) && site.is_store),
             _ => Tape::new(),
         };
         if tape.is_empty() {
-            tape = self.explore(|_| true);
+            tape = self.explore(is_drawn);
         }
         (!tape.is_empty()).then_some(tape)
+    }
+
+    /// The bit of the server whose sites the next run stalls at. `None` stands for all sites.
+    fn draw_server(&mut self) -> Option<u64> {
+        let servers = self.servers();
+        if self.sites.values().all(|site| site.servers == servers) {
+            return None;
+        }
+        let unstalled = Some(servers & !self.stalled_nodes).filter(|it| *it != 0);
+        if unstalled.is_none() && index(&mut self.random, 4) == 0 {
+            return None;
+        }
+        let bits = (0..u64::BITS).map(|shift| 1 << shift);
+        let bits: Vec<u64> = bits.filter(|bit| bit & unstalled.unwrap_or(servers) != 0).collect();
+        Some(bits[index(&mut self.random, bits.len())])
     }
 
     /// The entries for stalls that can end in a crash. `None` if no such crash could leave a bad state.
@@ -215,7 +264,7 @@ impl SiteCorpus {
         let mut pools: [fn(&Site) -> bool; 3] = [|site| site.is_atomic, |site| site.races > 0, |_| true];
         pools.rotate_left([0, 0, 1, 2][index(&mut self.random, 4)]);
         let is_wanted =
-            |site: &Site, pool: &fn(&Site) -> bool| site.is_on_server && !site.is_blocking && pool(site);
+            |site: &Site, pool: &fn(&Site) -> bool| site.servers != 0 && !site.is_blocking && pool(site);
         let pool = pools.iter().find(|pool| self.sites.values().any(|site| is_wanted(site, pool)))?;
         let entry = |(number, site): (u32, &mut Site)| {
             site.runs_with_crashes += 1;
@@ -223,7 +272,7 @@ impl SiteCorpus {
         };
         let rank = |site: &Site| is_wanted(site, pool).then_some(site.runs_with_crashes);
         // A thread that only reads leaves no trace of a race. A small program can afford a crash at each site.
-        let is_small = self.sites.values().filter(|site| site.is_on_server).count() <= SMALL_SITES_MAX;
+        let is_small = self.sites.values().filter(|site| site.servers != 0).count() <= SMALL_SITES_MAX;
         let is_always = is_small || index(&mut self.random, 5) == 0;
         let crashes = if is_always { StallCrashes::Always } else { StallCrashes::AfterRaces };
         Some((crashes, self.lowest(CRASH_SITES, rank).map(entry).collect()))
@@ -240,9 +289,9 @@ impl SiteCorpus {
         self.has_sites().then(|| sites.into_iter().take(count).map(entry).collect())
     }
 
-    fn focus(&mut self) -> Tape {
+    fn focus(&mut self, is_wanted: impl Fn(&Site) -> bool) -> Tape {
         let count = 1 + index(&mut self.random, FOCUSED_MAX);
-        let rank = |site: &Site| (site.races > 0).then(|| site.races + site.focused_runs);
+        let rank = |site: &Site| (is_wanted(site) && site.races > 0).then(|| site.races + site.focused_runs);
         let entry = |(number, site): (u32, &mut Site)| {
             site.focused_runs += 1;
             (code_key(number), site.hits.div_ceil(STALLS))
@@ -250,7 +299,7 @@ impl SiteCorpus {
         self.lowest(count, rank).map(entry).collect()
     }
 
-    fn explore(&mut self, is_wanted: fn(&Site) -> bool) -> Tape {
+    fn explore(&mut self, is_wanted: impl Fn(&Site) -> bool) -> Tape {
         let wanted = self.sites.values().filter(|site| is_wanted(site)).count();
         // In a small program, stalls at all sites would cancel each other.
         let count = (1 + index(&mut self.random, wanted.div_ceil(2))).min(EXPLORED_MAX);
@@ -290,11 +339,12 @@ impl SiteCorpus {
             site.is_tested |= seen.tested.contains(number);
             site.is_store |= seen.stores.contains(number);
             if let Some(is_atomic) = seen.on_servers.get(number) {
-                site.is_on_server = true;
+                site.servers |= seen.servers[number];
                 site.is_atomic = *is_atomic;
             }
             site.hits = site.hits.max(*hits);
         }
+        self.stalled_nodes |= seen.stalled_nodes;
         for fault in &seen.faults {
             let site = self.sites.entry(fault.key.place).or_default();
             site.has_had_fault = true;
@@ -312,3 +362,26 @@ const SMALL_SITES_MAX: usize = 256;
 const HITS_PER_CRASH_STALL: u64 = 2;
 /// The stalls that a focused site should have in a run.
 const STALLS: u64 = 128;
+
+#[cfg(test)]
+mod tests {
+    use super::{NodeId, SiteCorpus, SitesSeen, node_bit};
+
+    #[test]
+    fn the_sites_of_a_client_hide_no_server() {
+        let mut seen = SitesSeen { hits: (0..2_000).map(|site| (site, 1)).collect(), ..SitesSeen::default() };
+        seen.on_servers.extend([(0, false), (1, false)]);
+        seen.servers.extend([(0, node_bit(NodeId(0))), (1, node_bit(NodeId(1)))]);
+        let mut corpus = SiteCorpus::new(0);
+        let services = ["db", "api", "client"].map(str::to_owned);
+        corpus.add_counts(&SitesSeen { stalled_nodes: node_bit(NodeId(0)), ..seen.clone() });
+        assert!(corpus.note_of_servers(&services).unwrap().to_string().contains("threads of api, which"));
+        assert_eq!(corpus.choose().unwrap().keys().map(|key| key.place).collect::<Vec<_>>(), [1]);
+
+        corpus.add_counts(&SitesSeen { stalled_nodes: node_bit(NodeId(1)), ..seen });
+        assert!(corpus.note_of_servers(&services).is_none());
+        let runs = (0..100).filter_map(|_| corpus.choose());
+        let of_clients = runs.filter(|tape| tape.keys().any(|key| key.place > 1)).count();
+        assert!((10..40).contains(&of_clients), "{of_clients}");
+    }
+}

@@ -51,6 +51,7 @@ use crate::run::request::{Outcome, Request, Scenario, Source};
 use crate::scenario::faults::strategies::crash_point::{CrashPoint, KINDS};
 use crate::scenario::faults::strategy::Strategy;
 use crate::scenario::supervisor::evidence::Evidence;
+use crate::world::nodes::wakes::Wakes;
 
 /// Runs the campaign.
 ///
@@ -78,10 +79,14 @@ pub(crate) struct Prelude<'a> {
 impl Prelude<'_> {
     fn schedule(&self, plan: &CampaignPlan) -> Schedule {
         let mut starts = Starts::new(plan.master_seed, &self.without_faults.parts.settings);
-        starts.points = points::Points::new(&self.without_faults.report.marks, plan.control);
+        let (marks, wakes) =
+            (&self.without_faults.report.marks, &self.without_faults.report.code_sites.wakes);
+        let has_threads = marks.first().is_none_or(|it| code_sites::sweep::has_threads(wakes, it.position));
+        starts.points = points::Points::new(marks, has_threads, plan.control);
         let mut schedule =
             Schedule::new(plan.master_seed, plan.policy.shares, Some(starts), self.lengths.clone());
         schedule.facts.learn(&self.without_faults);
+        schedule.wakes.clone_from(wakes);
         schedule.corpora.steps =
             steps::plan(&self.without_faults.parts, &self.without_faults.report.seen, &self.lengths);
         schedule
@@ -292,7 +297,9 @@ impl Campaign<'_> {
     /// Adds the depth and the warnings of the surveys to the report, after `made` runs.
     fn report_sites(&mut self, made: usize) {
         if self.plan.branches && self.report.causes.is_empty() {
-            self.report.work.code_sites = self.schedule.note_of_sites(made, self.first_generation());
+            let unstalled = self.schedule.sites_at(None).note_of_servers(self.fixes.services());
+            self.report.work.code_sites =
+                unstalled.or(self.schedule.note_of_sites(made, self.first_generation()));
         }
         for sites in self.schedule.all_sites() {
             if sites.is_noticed {
@@ -336,8 +343,14 @@ impl Campaign<'_> {
         if self.needs_plain_seeds() {
             return seeds.into_iter().map(Replay::of_seed).collect();
         }
-        self.schedule.survey(self.scenario, made);
-        self.schedule.generation(made, seeds.into_iter(), size / 2)
+        let threads = if made > 0 { std::mem::take(&mut self.schedule.wakes) } else { Wakes::default() };
+        let mut runs = self.schedule.sweep(&threads, &seeds);
+        if runs.is_empty() {
+            self.schedule.survey(self.scenario, made);
+            let goroutines = std::mem::take(&mut self.schedule.sites_at(None).wakes);
+            runs = self.schedule.sweep(&goroutines, &seeds);
+        }
+        if runs.is_empty() { self.schedule.generation(made, seeds.into_iter(), size / 2) } else { runs }
     }
 
     /// The number of runs before the first survey.

@@ -147,9 +147,8 @@ impl Starts {
         self.points.of_run(self.count)
     }
 
-    /// The shared start of the next run with a new seed, or `None` if it has its own. Adds its settings to `tape`.
-    pub(super) fn next(&mut self, tape: &mut Tape) -> Option<u64> {
-        let point = self.point();
+    /// The shared start of the next run, which has a new seed and this `point`, or `None` if it has its own. Adds its settings to `tape`.
+    pub(super) fn next(&mut self, point: Option<u64>, tape: &mut Tape) -> Option<u64> {
         let has_own_start = if self.points.all.is_empty() {
             self.count.is_multiple_of(CYCLE) || self.count < OWN_STARTS_FIRST
         } else {

@@ -66,7 +66,7 @@ impl Schedule {
                 NoteKind::NotTried.note("delays in the start-up of the command, which need more runs"),
             );
         }
-        self.sites_at(None).note(first_runs)
+        self.sites_at(None).note(made, first_runs)
     }
 }
 

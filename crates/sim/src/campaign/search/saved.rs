@@ -36,6 +36,11 @@ impl Fixes {
             system: without_faults.map(System::of).map(OnceCell::from).unwrap_or_default(),
         }
     }
+
+    /// The names of the nodes. Empty for a Rust test.
+    pub(super) fn services(&self) -> &[String] {
+        self.system.get().map_or(&[], |it| &it.members.services)
+    }
 }
 
 impl Campaign<'_> {

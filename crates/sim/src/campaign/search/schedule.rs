@@ -4,9 +4,11 @@
 //! system busy, as in a storm of retries, does not become rare for that reason.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 
 use super::branches::{Corpus, index};
 use super::code_sites::SiteCorpus;
+use super::code_sites::sweep::{self, LateWorker};
 use super::outlines::{Length, Lengths, Starts};
 use super::parked::Parked;
 use super::steps::PlannedStep;
@@ -23,11 +25,14 @@ use crate::run::request::Outcome;
 use crate::scenario::faults::plan::Parts;
 use crate::scenario::faults::strategies::walk::PlannedOutage;
 use crate::scenario::faults::strategy::{Assignment, Strategy};
+use crate::world::nodes::wakes::Wakes;
 
 pub(super) struct Schedule {
     pub(super) facts: Facts,
     pub(super) corpora: Corpora,
     pub(super) parked: Parked,
+    /// The threads of the run without faults, until their sweep is planned.
+    pub(super) wakes: Wakes,
     shares: Shares,
     /// `None` if all runs are full and have their own starts.
     pub(super) starts: Option<Starts>,
@@ -70,6 +75,7 @@ pub(super) struct Draft {
     pub(super) target: NodeId,
     pub(super) variant: u64,
     pub(super) lengths: &'static [Length],
+    pub(super) cuts_recovery: bool,
     pub(super) sites: Tape,
     /// Replaces all the above.
     pub(super) branch: Option<Replay>,
@@ -98,6 +104,7 @@ impl Schedule {
             facts,
             corpora,
             parked: starts.as_ref().map(|it| Parked::new(master_seed, &it.points)).unwrap_or_default(),
+            wakes: Wakes::default(),
             shares,
             starts,
             lengths,
@@ -202,22 +209,55 @@ impl Schedule {
 
     fn run_of(&mut self, row: &Row, turn: usize, seed: u64) -> Option<Replay> {
         let (lengths, offset) = (row.lengths, self.offset);
-        let mut draft =
-            Draft { turn, offset, target: NodeId(0), variant: 0, lengths, sites: Tape::new(), branch: None };
+        let mut draft = Draft {
+            turn,
+            offset,
+            target: NodeId(0),
+            variant: 0,
+            lengths,
+            cuts_recovery: false,
+            sites: Tape::new(),
+            branch: None,
+        };
         (row.next)(&mut self.corpora, &self.facts, &mut draft)?;
         let length = self.lengths.get(draft.lengths[draft.turn % draft.lengths.len()]);
-        let Draft { target, variant, sites: mut tape, branch: None, .. } = draft else { return draft.branch };
+        let Draft { target, variant, cuts_recovery, sites: mut tape, branch: None, .. } = draft else {
+            return draft.branch;
+        };
         if let Some(strategy) = row.strategy {
-            tape.extend(Assignment { target, variant, ..Assignment::new(strategy) }.tape());
+            tape.extend(Assignment { target, variant, cuts_recovery, ..Assignment::new(strategy) }.tape());
         }
         let point = self.starts.as_ref().and_then(Starts::point);
-        let start = self.starts.as_mut().and_then(|starts| starts.next(&mut tape));
+        Some(self.run_from(point, length, seed, tape))
+    }
+
+    /// The runs of the sweep over the workers in `wakes`, one for each of the first `seeds`.
+    pub(super) fn sweep(&mut self, wakes: &Wakes, seeds: &[u64]) -> Vec<Replay> {
+        if !self.facts.admits(Strategy::Delays) || !TestPolicy::of(self.facts.parts.kind).sweeps_workers {
+            return Vec::new();
+        }
+        let workers = sweep::plan(wakes, self.points(), self.facts.parts.delay_limits().total);
+        let run = |(LateWorker { point, mut tape }, seed): (LateWorker, &u64)| {
+            tape.extend(Assignment::new(Strategy::Delays).tape());
+            self.run_from(point, None, *seed, tape)
+        };
+        workers.into_iter().zip(seeds).map(run).collect()
+    }
+
+    fn run_from(
+        &mut self,
+        point: Option<u64>,
+        length: Option<Duration>,
+        seed: u64,
+        mut tape: Tape,
+    ) -> Replay {
+        let start = self.starts.as_mut().and_then(|starts| starts.next(point, &mut tape));
         if TestPolicy::of(self.facts.parts.kind).varies_fraction {
             self.fractions.next(point.and(start), &mut tape);
         }
         // The seed draws all other decisions.
         let tape = (!tape.is_empty()).then(|| tape.into_iter().chain([(branch_key(0), 0)]).collect());
-        Some(Replay { seed, config: None, tape: Outline { start, point, length }.join(tape) })
+        Replay { seed, config: None, tape: Outline { start, point, length }.join(tape) }
     }
 }
 

@@ -74,7 +74,11 @@ pub(super) const ROWS: &[Row] = &[
         factor: |facts| 1 + facts.parts.clusters.len().min(3),
         // A kill, a partition and a pause of each cluster. Many fixes only move a timeout, or limit their retries.
         round: |facts| 3 * facts.parts.clusters.len().min(6),
-        next: |_, facts, draft| draft.walk(facts, facts.clusters(true), facts.clusters(false)),
+        next: |_, facts, draft| {
+            draft.walk(facts, facts.clusters(true), facts.clusters(false))?;
+            draft.cuts_recovery = draft.turn % 4 == 3;
+            Some(())
+        },
         ..ROW
     },
     Row {
@@ -97,7 +101,11 @@ pub(super) const ROWS: &[Row] = &[
         strategy: Some(Strategy::Restart),
         aimed: [4, 3],
         lengths: &[Middle, Brief],
-        next: |_, facts, draft| draft.aim_at(facts.clusters(false).chain(facts.clusters(true))),
+        next: |_, facts, draft| {
+            draft.aim_at(facts.clusters(false).chain(facts.clusters(true)))?;
+            draft.cuts_recovery = draft.turn % 2 == 1;
+            Some(())
+        },
         ..ROW
     },
     Row {

@@ -29,6 +29,8 @@ pub struct FixSearch {
     pub neighbours: Vec<String>,
     /// Whether most runs are short, if the clients allow that.
     pub has_short_runs: bool,
+    /// Number of parallel runs. By default, one per core.
+    pub jobs: Option<usize>,
     /// Those of a search.
     pub snapshots: Snapshots,
 }
@@ -182,7 +184,7 @@ impl<'a> Checker<'a> {
             control: IterationControl::FixedCount(if has_round { usize::MAX } else { 0 }),
             master_seed: 0,
             shard: (1, 1),
-            jobs: None,
+            jobs: self.settings.jobs,
             regressions: PathBuf::new(),
             shrink_budget: ShrinkBudget::Runs(SHRINK_RUNS_MAX),
             stops_at_first_failure: true,

@@ -32,6 +32,19 @@ pub(crate) struct SendFaults {
     counts: BTreeMap<u64, u64>,
     /// The writing end of each fault so far, with the time until which its connection delivers nothing.
     hits: Vec<(EndId, SimTime)>,
+    /// If not empty, only the recoveries of these servers have faults, each at most one.
+    servers: Vec<NodeId>,
+    /// The present recovery, and the number of its further sends that can have the fault.
+    recovery: Option<(Recovery, u32)>,
+}
+
+/// The event after which programs make their steps of recovery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Recovery {
+    /// A server gets its stop signal. Only its own sends count.
+    Stop,
+    /// An outage ends. The sends to the server count too.
+    Return,
 }
 
 /// The event that follows the prefix.
@@ -51,8 +64,31 @@ struct Hit {
 }
 
 impl SendFaults {
-    pub(crate) const fn new(began_at: SimTime, duration: Duration, mean: u32, cut: Cut) -> Self {
-        Self { began_at, duration, mean, cut, counts: BTreeMap::new(), hits: Vec::new() }
+    pub(crate) fn new(began_at: SimTime, duration: Duration, mean: u32, cut: Cut) -> Self {
+        let (counts, hits) = (BTreeMap::new(), Vec::new());
+        Self { began_at, duration, mean, cut, counts, hits, servers: Vec::new(), recovery: None }
+    }
+
+    pub(crate) fn in_recoveries(servers: Vec<NodeId>) -> Self {
+        Self { servers, ..Self::new(SimTime::ZERO, Duration::MAX, 1, Cut::Reset) }
+    }
+
+    /// Counts a write of this `class`, and returns the number of such writes per fault.
+    fn rarity_of_class(&mut self, class: u64, elapsed: Duration) -> Option<u32> {
+        let count = *self.counts.entry(class).and_modify(|count| *count += 1).or_insert(1);
+        (elapsed < self.duration).then_some(())?;
+        // The writes of this class in the whole time, per fault that it should get.
+        let one_in = (self.duration.as_micros() * u128::from(count) * self.counts.len() as u128)
+            .checked_div(elapsed.as_micros() * u128::from(self.mean))?;
+        Some(u32::try_from(one_in).unwrap_or(u32::MAX).max(ONE_IN_MIN))
+    }
+
+    /// The same for a write in a recovery, each of whose first writes is equally likely to have the fault.
+    fn rarity_in_recovery(&mut self, [from, to]: [NodeId; 2]) -> Option<u32> {
+        let (recovery, left) = self.recovery.as_mut()?;
+        let counts =
+            self.servers.contains(&from) || (*recovery == Recovery::Return && self.servers.contains(&to));
+        (counts && *left > 0).then(|| std::mem::replace(left, *left - 1))
     }
 
     /// Counts a write of `bytes`, and decides whether it has a fault.
@@ -61,15 +97,16 @@ impl SendFaults {
             return None;
         }
         let class = combine(combine(from.0.into(), to.0.into()), bytes.ilog2().into());
-        let count = *self.counts.entry(class).and_modify(|count| *count += 1).or_insert(1);
         let elapsed = kernel.now.since_start() - self.began_at.since_start();
-        let left = self.duration.checked_sub(elapsed).filter(|left| !left.is_zero())?;
-        // The writes of this class in the whole time, per fault that it should get.
-        let one_in = (self.duration.as_micros() * u128::from(count) * self.counts.len() as u128)
-            .checked_div(elapsed.as_micros() * u128::from(self.mean))?;
-        let chance = Chance::one_in(1, u32::try_from(one_in).unwrap_or(u32::MAX).max(ONE_IN_MIN));
+        let one_in = if self.servers.is_empty() {
+            self.rarity_of_class(class, elapsed)
+        } else {
+            self.rarity_in_recovery([from, to])
+        }?;
         let site = class_site(from, class);
-        kernel.choices.happens(ChoiceFamily::Event, site, chance).then_some(())?;
+        kernel.choices.happens(ChoiceFamily::Event, site, Chance::one_in(1, one_in)).then_some(())?;
+        self.recovery = None;
+        let left = self.duration - elapsed;
 
         let mut pick = |bound: usize| {
             usize::try_from(kernel.choices.pick(ChoiceFamily::Event, site, bound as u64))
@@ -91,6 +128,12 @@ impl SendFaults {
 }
 
 impl Network {
+    pub(crate) fn note_recovery(&mut self, recovery: Recovery) {
+        if let Some(faults) = &mut self.send_faults {
+            faults.recovery = Some((recovery, RECOVERY_SENDS));
+        }
+    }
+
     /// Decides whether this write has a fault. If so, accepts all of `bytes`, and returns `true`.
     #[cold]
     pub(super) fn send_with_fault<E: From<NetDue>>(
@@ -202,4 +245,5 @@ const STALL_MILLIS: [u64; 8] = [600, 1_200, 2_400, 2_400, 3_600, 6_000, 6_000, 1
 const RESET_DELAY: Duration = Duration::from_millis(2);
 /// Most retries must succeed.
 const ONE_IN_MIN: u32 = 4;
+const RECOVERY_SENDS: u32 = 3;
 const FAULTS_MAX: usize = 20;

@@ -119,7 +119,8 @@ impl Chaos {
         parts: &Parts,
         dense: &mut Faults,
     ) -> Option<Script> {
-        let Assignment { strategy, target, variant, is_final } = dense.assignment;
+        let Assignment { strategy, target, variant, is_final, cuts_recovery } = dense.assignment;
+        let cuts_recovery = cuts_recovery && self.admits(Strategy::SendResets, parts);
         let server = parts.servers().find(|it| *it == target);
         let script = match strategy {
             Strategy::Plain
@@ -156,6 +157,7 @@ impl Chaos {
                 target,
                 variant,
                 has_long_outages: self.is_datacenter(),
+                cuts_recovery,
             }),
             Strategy::SendResets => Script::Sends(Sends(Cut::Reset)),
             Strategy::SendStalls if self.is_datacenter() => {
@@ -170,7 +172,7 @@ impl Chaos {
                 movable: parts.movable.clone(),
                 kills: self.allows(FaultFamily::Crash) && !self.allows(FaultFamily::GracefulReboot),
             }),
-            Strategy::Restart => Script::Restart(Restart { outages: self.outages()?, target }),
+            Strategy::Restart => Script::Restart(Restart { outages: self.outages()?, target, cuts_recovery }),
         };
         // No other drawn fault stops or delays a program.
         dense.latency = None;

@@ -2,7 +2,7 @@
 
 use crate::kernel::NodeId;
 use crate::random::choice::{ChoiceFamily, Choices, Tape};
-use crate::random::setup_sites::{LATE_DELAY_SITES, STRATEGY, TARGET, VARIANT, key};
+use crate::random::setup_sites::{CUTS_RECOVERY, LATE_DELAY_SITES, STRATEGY, TARGET, VARIANT, key};
 
 /// The way in which a run chooses its faults. Saved replay lines have the numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
@@ -44,6 +44,8 @@ pub(crate) struct Assignment {
     pub(crate) variant: u64,
     /// If not, the seed can replace the strategy by faults in the setup, or by the failure of a disk.
     pub(crate) is_final: bool,
+    /// Whether an outage or a restart is followed by a fault at a send. Most fixes add a step there, which can fail too.
+    pub(crate) cuts_recovery: bool,
 }
 
 impl Strategy {
@@ -104,7 +106,7 @@ impl Strategy {
 
 impl Assignment {
     pub(crate) const fn new(strategy: Strategy) -> Self {
-        Self { strategy, target: NodeId(0), variant: 0, is_final: true }
+        Self { strategy, target: NodeId(0), variant: 0, is_final: true, cuts_recovery: false }
     }
 
     pub(super) const fn drawn(strategy: Strategy) -> Self {
@@ -123,6 +125,7 @@ impl Assignment {
                 Self {
                     target: NodeId(given(TARGET).try_into().ok()?),
                     variant: given(VARIANT),
+                    cuts_recovery: choices.given_if_present(ChoiceFamily::Setup, CUTS_RECOVERY) > 0,
                     ..Self::new(*strategy)
                 }
             }
@@ -131,7 +134,7 @@ impl Assignment {
 
     /// The one that the search has put on `tape`, if there is one.
     pub(crate) fn on_tape(tape: &Tape) -> Option<Self> {
-        let entries = tape.range(key(STRATEGY)..=key(VARIANT)).map(|(key, value)| (*key, *value));
+        let entries = tape.range(key(STRATEGY)..=key(CUTS_RECOVERY)).map(|(key, value)| (*key, *value));
         Self::given(&mut Choices::taped(0, entries.collect()))
     }
 
@@ -140,6 +143,7 @@ impl Assignment {
             (STRATEGY, self.strategy as u64),
             (TARGET, self.target.0.into()),
             (VARIANT, self.variant),
+            (CUTS_RECOVERY, self.cuts_recovery.into()),
             (LATE_DELAY_SITES, (self.strategy == Strategy::Delays).into()),
         ];
         entries.into_iter().filter(|(_, value)| *value > 0).map(|(site, value)| (key(site), value)).collect()

@@ -7,6 +7,7 @@ use std::time::Duration;
 use samestep_provider_traits::simulator::{SiteAction, SiteHit, SiteNote, SitePlan};
 
 use super::delays::Delays;
+use super::wakes::Wakes;
 use crate::kernel::triggers::{Fired, Source};
 use crate::kernel::{Kernel, NodeId};
 use crate::random::choice::{ChoiceKey, Choices};
@@ -69,6 +70,11 @@ pub(crate) struct SitesSeen {
     pub(crate) tested: BTreeSet<u32>,
     /// The sites that a survey has seen on servers, each with whether it is an atomic instruction.
     pub(crate) on_servers: BTreeMap<u32, bool>,
+    /// For each site, the [bits](node_bit) of the servers on which a survey has seen it.
+    pub(crate) servers: BTreeMap<u32, u64>,
+    /// The bits of the nodes that have had a fault at a site.
+    pub(crate) stalled_nodes: u64,
+    pub(crate) wakes: Wakes,
     /// See [`SiteNote::Blocks`].
     pub(crate) blocking: Vec<u32>,
     /// The total of the [delays](Delays).
@@ -156,6 +162,7 @@ impl CodeSites {
             }
             _ => return None,
         };
+        self.seen.stalled_nodes |= node.map_or(0, node_bit);
         self.seen.faults.push(SiteFault { key, outcome, is_race: false });
         Some(action)
     }
@@ -164,10 +171,14 @@ impl CodeSites {
         *self.seen.hits.entry(site).or_default() += 1;
     }
 
-    pub(crate) fn note(&mut self, site: u32, note: SiteNote, is_on_server: bool) {
+    /// `position` is that of the last mark.
+    pub(crate) fn note(&mut self, site: u32, note: SiteNote, server: Option<NodeId>, position: u64) {
         match note {
             SiteNote::Shared { is_store, is_atomic } => {
-                self.seen.on_servers.extend(is_on_server.then_some((site, is_atomic)));
+                if let Some(server) = server {
+                    self.seen.on_servers.insert(site, is_atomic);
+                    *self.seen.servers.entry(site).or_default() |= node_bit(server);
+                }
                 self.count_hit(site);
                 self.seen.stores.extend(is_store.then_some(site));
             }
@@ -181,6 +192,8 @@ impl CodeSites {
                 stall.expect("a race must follow a stall").is_race = true;
             }
             SiteNote::Blocks => self.seen.blocking.push(site),
+            SiteNote::Wakes => self.seen.wakes.add(site, position),
+            SiteNote::Overlaps(sleep) => self.seen.wakes.add_sleep(site, sleep),
         }
     }
 }
@@ -221,6 +234,11 @@ impl Policy {
         let parts = allowed.delays.map_or(0, |it| usize::try_from(it.parts).unwrap_or(0));
         Self { outcomes, overlaps, faults_max: parts.max(STALLS_MAX) }
     }
+}
+
+/// The bit of a node in a set of nodes. In a very large system, several nodes share one.
+pub(crate) const fn node_bit(node: NodeId) -> u64 {
+    1 << (node.0 % u64::BITS)
 }
 
 /// The outcome 1. Each further one doubles the time, up to 131 ms.

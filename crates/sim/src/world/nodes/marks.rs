@@ -25,7 +25,8 @@ pub(crate) struct Marks {
     pub(crate) seen: Vec<Mark>,
     /// Whether the run has reached its branch point.
     pub(crate) has_branched: bool,
-    position: u64,
+    /// That of the last mark.
+    pub(crate) position: u64,
 }
 
 impl Mark {

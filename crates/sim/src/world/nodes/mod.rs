@@ -5,6 +5,7 @@ pub(crate) mod delays;
 pub(crate) mod marks;
 pub(crate) mod programs;
 pub(crate) mod sdk;
+pub(crate) mod wakes;
 
 use crate::kernel::Down;
 use std::net::IpAddr;

@@ -156,8 +156,11 @@ fn survey(access: &Access, operand: &Operand, registers: &Registers) {
     if access.is_tested && with_kernel(|kernel| kernel.node.delay_sites.is_some()) {
         process::report(Report::Site(SiteReport::Tested(access.site)));
         // A goroutine can start late even if it shares no data.
-        if access.is_entry {
+        if access.is_entry || access.is_wake {
             process::report(Report::Site(SiteReport::Shared(vec![site])));
+        }
+        if access.is_wake {
+            process::wakes::note_goroutine(access.site);
         }
     }
     let sites = if operand.reach == Reach::Processes {

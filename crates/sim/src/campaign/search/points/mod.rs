@@ -2,7 +2,8 @@
 //!
 //! Most of an interpreter's run is the start-up of its test runner, which loads code. The *late* point skips nearly all of
 //! that. It can lie behind a race, for example if a later test imports a library. So some runs begin at the *early* point,
-//! before any code of the project, and one run in eight begins at the start of the command.
+//! before any code of the project, and one run in four begins at the start of the command. Only those have new hash seeds
+//! and new states of seeded generators, so a test without threads gets few others.
 
 mod moving;
 mod simpler;
@@ -19,14 +20,17 @@ pub(super) struct Points {
     /// A survey of a start-up costs as much as fifty runs from the late point, where most failures are found. So only that
     /// point has delays in this many first runs, which are at most a quarter of the search.
     pub(super) late_runs: usize,
+    /// If the test has no threads, the number of the run from which nearly all begin at the start.
+    whole_from: Option<usize>,
 }
 
 impl Points {
-    pub(super) fn new(marks: &[Mark], control: IterationControl) -> Self {
+    pub(super) fn new(marks: &[Mark], has_threads: bool, control: IterationControl) -> Self {
         let runs = if let IterationControl::FixedCount(count) = control { count } else { usize::MAX };
         // Surveys come between generations.
-        let late_runs = (runs / 4).min(LATE_RUNS_MAX).saturating_sub(super::GENERATION_MIN - 1);
-        Self { all: choose(marks), late_runs }
+        let first_runs = (runs / 4).min(if has_threads { LATE_RUNS_MAX } else { LATE_RUNS_MAX / 2 });
+        let late_runs = first_runs.saturating_sub(super::GENERATION_MIN - 1);
+        Self { all: choose(marks), late_runs, whole_from: (!has_threads).then_some(first_runs.max(3)) }
     }
 
     /// The point of the run with this number, from 0. `None` if it begins at the start of the command.
@@ -35,8 +39,11 @@ impl Points {
     /// its late snapshot again after it has used the early one.
     pub(super) fn of_run(&self, number: usize) -> Option<u64> {
         let index = number.checked_sub(1)?;
+        if self.whole_from.is_some_and(|first| number >= first) {
+            return self.all.last().copied().filter(|_| number.is_multiple_of(LATE_ONE_IN));
+        }
         // The offset moves, so that no row of the table always gets these runs.
-        let is_whole = (index + 3 * (index / WHOLE_ONE_IN)) % WHOLE_ONE_IN == WHOLE_ONE_IN - 1;
+        let is_whole = (index + index / WHOLE_ONE_IN) % WHOLE_ONE_IN == WHOLE_ONE_IN - 1;
         let is_early = index == 0 || (index > self.late_runs.max(1) && (index + 14) % 16 >= 12);
         if is_early { self.all.first() } else { self.all.last() }.copied().filter(|_| !is_whole)
     }
@@ -60,7 +67,9 @@ pub(super) fn choose(marks: &[Mark]) -> Vec<u64> {
 }
 
 const LATE_RUNS_MAX: usize = 64;
-const WHOLE_ONE_IN: usize = 8;
+const WHOLE_ONE_IN: usize = 4;
+/// For the reads of clocks by a test without threads.
+const LATE_ONE_IN: usize = 15;
 
 #[cfg(test)]
 mod tests {
@@ -91,15 +100,21 @@ mod tests {
     }
 
     #[test]
-    fn a_search_of_any_length_begins_one_run_in_eight_at_the_start() {
+    fn a_search_of_any_length_begins_one_run_in_four_at_the_start() {
         for count in 3..=256 {
             let points =
-                Points::new(&marks(&[(1_000, 1), (2_000, 100)]), IterationControl::FixedCount(count));
+                Points::new(&marks(&[(1_000, 1), (2_000, 100)]), true, IterationControl::FixedCount(count));
             let runs: Vec<_> = (0..count).map(|number| points.of_run(number)).collect();
             assert_eq!(runs[..3], [None, Some(1_000), Some(2_000)]);
             let share = |point| runs.iter().filter(|it| **it == point).count();
-            assert!(share(None) * 8 >= count, "{count}: {runs:?}");
-            assert!(count < 32 || share(Some(1_000)) * 8 >= count, "{count}: {runs:?}");
+            assert!(share(None) * 4 >= count, "{count}: {runs:?}");
+            assert!(count < 32 || share(Some(1_000)) * 10 >= count, "{count}: {runs:?}");
         }
+    }
+
+    #[test]
+    fn a_test_without_threads_begins_most_runs_at_the_start() {
+        let points = Points::new(&marks(&[(1_000, 1)]), false, IterationControl::FixedCount(256));
+        assert_eq!((0..256).filter(|number| points.of_run(*number).is_none()).count(), 217);
     }
 }

@@ -66,6 +66,20 @@ impl Kind {
     ///
     /// A saved rate belongs to this mix. A release that lowers the rate of the mix must not trust the saved ones.
     pub(super) fn mix(&self, story: &Story, faults: usize, system: &System) -> Vec<Self> {
+        let mut kinds = self.mix_for_story(story, faults, system);
+        // A fix can add a step to a shutdown or to the end of an outage, and assume that it succeeds.
+        let has_sends = system.seen.has_connections && system.admitted.contains(&Strategy::SendResets);
+        let with_cut = |kind: &Self| {
+            let own =
+                kind.assignment.filter(|it| matches!(it.strategy, Strategy::Restart | Strategy::Victim))?;
+            let assignment = Some(Assignment { cuts_recovery: true, ..own });
+            (has_sends && !own.cuts_recovery).then(|| Self { assignment, ..kind.clone() })
+        };
+        kinds.extend(kinds.iter().filter_map(with_cut).collect::<Vec<_>>());
+        kinds
+    }
+
+    fn mix_for_story(&self, story: &Story, faults: usize, system: &System) -> Vec<Self> {
         let with = |assignment| Self { assignment: Some(assignment), ..self.clone() };
         let aimed: Vec<Self> = story.aimed(system).into_iter().map(with).collect();
         let own = vec![self.clone()];

@@ -89,6 +89,8 @@ pub(crate) enum Effort {
     /// As many as the saved rate needs, of which at most this many are new.
     Needed(usize),
     Exactly(usize),
+    /// As many as the saved rate needs, from this number up to [`MANY_RUNS_MAX`].
+    AtLeast(usize),
 }
 
 impl Recheck {
@@ -104,13 +106,16 @@ impl Recheck {
 
     /// The number of runs to make before the next decision.
     fn runs_missing(&self, effort: Effort) -> usize {
-        let goal = match (effort, self.before.map(Rate::runs_needed)) {
-            (Effort::Exactly(runs), _) => runs,
-            (_, Some(needed)) if self.counted > 0 => {
-                let missing = needed.unwrap_or(RUNS_MAX).saturating_sub(self.counted);
-                (self.runs + missing).clamp(RUNS_MIN, RUNS_MAX)
+        let (least, most) = match effort {
+            Effort::Needed(_) => (RUNS_MIN, RUNS_MAX),
+            Effort::Exactly(runs) => (runs, runs),
+            Effort::AtLeast(runs) => (runs, MANY_RUNS_MAX),
+        };
+        let goal = match self.before.map(Rate::runs_needed) {
+            Some(needed) if self.counted > 0 => {
+                (self.runs + needed.unwrap_or(most).saturating_sub(self.counted)).clamp(least, most)
             }
-            _ => RUNS_MIN,
+            _ => least,
         };
         goal.saturating_sub(self.runs).min(RUNS_MAX)
     }
@@ -205,10 +210,14 @@ impl<'a> Similar<'a> {
         on_run: impl Fn(usize, usize),
     ) -> (Recheck, Option<(Replay, Outcome)>) {
         let effort = match (effort, self.policy.similar_runs) {
+            (Effort::Needed(RUNS_MAX..), Some(runs)) => Effort::AtLeast(runs),
             (Effort::Needed(1..), Some(runs)) => Effort::Exactly(runs),
             _ => effort,
         };
-        let (Effort::Needed(budget) | Effort::Exactly(budget)) = effort;
+        let budget = match effort {
+            Effort::Needed(runs) | Effort::Exactly(runs) => runs,
+            Effort::AtLeast(_) => MANY_RUNS_MAX,
+        };
         let has_several_starts = self.rate.is_some_and(|rate| rate.failed > 0);
         let mut sampler = Sampler::new(self, ledger, 0, budget, |_| has_several_starts);
         sampler.purpose = Purpose::Recheck { has_several_starts };
@@ -259,6 +268,7 @@ fn is_worth_more_runs(rate: Rate, made: usize) -> bool {
 /// A wrong fix often only lowers the rate, so even a frequent failure gets this many runs.
 const RUNS_MIN: usize = 16;
 pub(crate) const RUNS_MAX: usize = 64;
+const MANY_RUNS_MAX: usize = 512;
 /// This many runs in a row have about the whole mix.
 const ROUND: usize = 4;
 const RATE_RUNS_MAX: usize = 32;
@@ -291,6 +301,19 @@ mod tests {
                 recheck.counted = recheck.runs / one_in;
             }
             assert_eq!((recheck.runs, recheck.is_enough()), (runs, is_enough), "{before:?}");
+        }
+    }
+
+    #[test]
+    fn the_replay_of_a_flaky_test_makes_up_to_512_runs() {
+        for (before, runs) in [(Some((4, 4)), 64), (Some((2, 16)), 131), (Some((0, 8)), 512), (None, 64)] {
+            let before = before.map(|(failed, runs)| Rate { failed, runs });
+            let mut recheck = Recheck { before, ..Recheck::default() };
+            while let missing @ 1.. = recheck.runs_missing(Effort::AtLeast(64)) {
+                recheck.runs += missing;
+                recheck.counted += missing;
+            }
+            assert_eq!(recheck.runs, runs, "{before:?}");
         }
     }
 

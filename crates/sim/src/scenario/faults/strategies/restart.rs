@@ -9,11 +9,15 @@ pub(crate) struct Restart {
     pub(crate) outages: Outages,
     /// Any server of the cluster.
     pub(crate) target: NodeId,
+    pub(crate) cuts_recovery: bool,
 }
 
 impl Restart {
     pub(super) async fn run(&self, driver: &Driver) -> Option<()> {
         let servers = self.outages.limits.cluster_of(&driver.cluster, self.target)?;
+        if self.cuts_recovery {
+            driver.cut_recoveries(&servers)?;
+        }
         let period = driver.duration / ROUNDS;
         for round in 0..ROUNDS {
             let due = period * round + driver.decider(Site::Schedule).seeded(&(period / 8..period / 2))?;

@@ -42,6 +42,14 @@ impl Sends {
     }
 }
 
+impl Driver {
+    /// Resets a connection at one of the first sends after each stop signal and each outage of these `servers`.
+    pub(super) fn cut_recoveries(&self, servers: &[usize]) -> Option<()> {
+        let servers = servers.iter().map(|index| self.cluster.node(*index)).collect();
+        self.with_state(|core| core.network.send_faults = Some(SendFaults::in_recoveries(servers).into()))
+    }
+}
+
 /// The mean numbers of faults in a run.
 const MEANS: [u32; 3] = [4, 10, 16];
 const DOWNTIME: Duration = Duration::from_millis(100);

@@ -23,6 +23,7 @@ pub(crate) struct Victim {
     /// [`WAYS`], and the seed draws the others.
     pub(crate) variant: u64,
     pub(crate) has_long_outages: bool,
+    pub(crate) cuts_recovery: bool,
 }
 
 impl Victim {
@@ -30,6 +31,9 @@ impl Victim {
         let (schedule, duration) = (driver.decider(Site::Schedule), driver.duration);
         let servers = self.outages.limits.cluster_of(&driver.cluster, self.target)?;
         let (way, is_long) = self.outage(&schedule)?;
+        if self.cuts_recovery {
+            driver.cut_recoveries(&servers)?;
+        }
         let needs_leader = self.scope().is_some() && servers.len() > 1;
         let times = if is_long { duration / 8 * 3..duration / 4 * 3 } else { BRIEF };
         let mut due = Duration::ZERO;

@@ -1,0 +1,29 @@
+//! The last line of a replay, and its exit code.
+
+use crate::report::INCONCLUSIVE;
+use crate::terminal::print;
+
+/// A later variant is worse. Each text continues the line.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Verdict {
+    Passed(String),
+    /// No run has failed, but an unchanged bug could have given the same result.
+    NotConfirmed(String),
+    Inconclusive(String),
+    Failed(String),
+}
+
+impl Verdict {
+    /// Prints the line, and returns the exit code.
+    pub(crate) fn conclude(self, is_strict: bool) -> u8 {
+        let (word, text, code) = match self {
+            Self::Passed(text) => ("PASSED", text, 0),
+            // The scripts for earlier releases rely on this code.
+            Self::NotConfirmed(text) => ("NOT CONFIRMED", text, if is_strict { INCONCLUSIVE } else { 0 }),
+            Self::Inconclusive(text) => ("INCONCLUSIVE", text, INCONCLUSIVE),
+            Self::Failed(text) => ("FAILED", text, 1),
+        };
+        print(&format!("{word}: {text}"));
+        code
+    }
+}
