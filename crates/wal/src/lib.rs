@@ -4,7 +4,8 @@
 //! |---|---|
 //! | [`Wal::open_or_create`] | blocking calls, from any number of threads |
 //! | [`SendWal`] | async calls on a multi-threaded runtime |
-//! | [`AsyncWal`] | async calls on a single-threaded runtime, or in the simulator |
+//! | [`LocalWal`] | async calls from the tasks of one thread, on uring-rt or in the simulator |
+//! | [`AsyncWal`] | async calls from one task that owns the log |
 //! | [`Options`] | the [`CommitPolicy`], segment size and limits |
 //! | [`Ticket`] | append now, and wait for durability later |
 //!
@@ -47,7 +48,7 @@ mod disk;
 /// `Wal`, for threads: group commit, tickets and background work.
 mod blocking;
 
-/// `AsyncWal`, over a storage provider.
+/// `AsyncWal` and `LocalWal`, over a storage provider.
 mod async_wal;
 
 /// `SendWal`, and the stores for Raft libraries.
@@ -64,7 +65,7 @@ pub use adapters::openraft::OpenraftStore;
 pub use adapters::raft_rs::RaftRsStore;
 pub use adapters::send_follower::SendFollower;
 pub use adapters::send_wal::SendWal;
-pub use async_wal::{AsyncFollower, AsyncReader, AsyncWal};
+pub use async_wal::{AsyncFollower, AsyncReader, AsyncWal, LocalFollower, LocalWal};
 pub use blocking::metrics::{Histogram, Metrics};
 pub use blocking::ticket::Ticket;
 pub use blocking::{Follower, Reader, Wal};

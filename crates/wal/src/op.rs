@@ -204,13 +204,21 @@ impl DiskError {
     pub(crate) const INHERITED_OP: &str = "use an inherited log";
     pub(crate) const INHERITED: &str =
         "a forked child cannot use its parent's log: fork before opening the log";
+    /// The operation of the error that follows a dropped call.
+    pub(crate) const ABANDONED_OP: &str = "finish an operation";
+    /// The operation of the error that follows the end of the log's own task.
+    pub(crate) const TASK_OP: &str = "run the log's task";
 
     /// The message of an error that this one has poisoned.
     pub(crate) fn poison_message(&self) -> &'static str {
-        if self.op == Self::INHERITED_OP {
-            Self::INHERITED
-        } else {
-            "the disk failed, and the log must be opened again"
+        match self.op {
+            Self::INHERITED_OP => Self::INHERITED,
+            Self::ABANDONED_OP => {
+                "an earlier call was dropped during a disk operation, for example by a timeout: open the log \
+                 again, or use `LocalWal`, whose calls may be dropped"
+            }
+            Self::TASK_OP => "the log's task has ended, for example with its runtime: open the log again",
+            _ => "the disk failed, and the log must be opened again",
         }
     }
 

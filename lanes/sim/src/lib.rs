@@ -5,6 +5,7 @@
 mod hash;
 mod log;
 mod register;
+mod shared_log;
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -12,7 +13,8 @@ use samestep_replay_traits::Lane;
 use samestep_sim::{NodeId, SimWorld};
 
 /// The lanes of every check.
-pub const LANES: &[&dyn Lane] = &[&hash::TRACE_HASH, &log::WAL_UNDER_FAULTS_SAMPLED, &register::REGISTER];
+pub const LANES: &[&dyn Lane] =
+    &[&hash::TRACE_HASH, &log::WAL_UNDER_FAULTS_SAMPLED, &register::REGISTER, &shared_log::SHARED_WAL];
 
 /// The lanes that the long mode adds.
 pub const LONG_LANES: &[&dyn Lane] =

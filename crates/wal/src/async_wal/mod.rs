@@ -14,7 +14,7 @@ use crate::error::{
 };
 use crate::id::{LogId, Lsn, SegmentId};
 use crate::log::{Log, StageError};
-use crate::op::{DiskError, FileName, Op};
+use crate::op::{FileName, Op};
 use crate::options::Options;
 use crate::read::cursor::Cursor;
 use crate::read::lookup::Lookup;
@@ -23,15 +23,17 @@ use crate::record::{Entry, EntryRef, NewRecord};
 use crate::recovery::Opening;
 use crate::recovery::report::RecoveryReport;
 
+mod local;
 mod reads;
 
+pub use local::{LocalFollower, LocalWal};
 pub use reads::AsyncFollower;
 
 /// An open log for async code, on any [`StorageProvider`]. It writes the same files as [`Wal`](crate::Wal).
 ///
 /// Made for single-threaded runtimes: io_uring, a simulator, or tokio's `current_thread`. One task owns the log, and
-/// the records of one [`Self::append_batch`] share a sync. If tasks on several threads append, use
-/// [`SendWal`](crate::SendWal): concurrent appends then share syncs.
+/// the records of one [`Self::append_batch`] share a sync. If several tasks append, use [`LocalWal`], or
+/// [`SendWal`](crate::SendWal) across threads: concurrent appends then share syncs, and calls may be dropped.
 ///
 /// ```
 /// use samestep_memory_providers::MemoryWorld;
@@ -303,13 +305,8 @@ impl<S: StorageProvider> AsyncWal<S> {
     /// See [`SyncError`]. The log is closed even after an error.
     pub async fn close(mut self) -> Result<(), SyncError> {
         self.disk.enter().await?;
-        let mut result = if self.log.is_read_only() { Ok(()) } else { self.finish().await };
-        for file in [FileName::Segment(self.log.active_segment()), FileName::Meta, FileName::Lock] {
-            let (op, outcome) = self.disk.perform(Op::Close { file }).await;
-            let closed = outcome.map(drop).map_err(|error| Failure::Poisoned(DiskError::new(&op, error)));
-            result = result.and(closed);
-        }
-        Ok(result?)
+        let result = if self.log.is_read_only() { Ok(()) } else { self.finish().await };
+        Ok(result.and(self.disk.close_log(self.log.active_segment()).await)?)
     }
 
     /// Reads one entry and verifies it. If the entry is still in memory, it is first written to the file, but not
@@ -447,7 +444,7 @@ impl<S: StorageProvider> AsyncWal<S> {
 
     /// Makes everything durable, and marks the log as closed.
     async fn finish(&mut self) -> Result<(), Failure> {
-        for request in [Log::request_sync, Log::stage_close, Log::request_sync, Log::finish_close] {
+        for request in Log::CLOSING_STEPS {
             request(&mut self.log)?;
             self.drive().await?;
         }

@@ -29,17 +29,8 @@ impl<S: StorageProvider> AsyncWal<S> {
         if range.end > self.log.written_next() {
             self.flush_for_read().await?;
         }
-        let mut entries = Entries::new(&self.log, range, self.log.next_index(), bytes_max)?;
-        let mut disk = self.disk.reader();
-        loop {
-            while let Some(op) = entries.seek()? {
-                let (op, outcome) = disk.perform(op).await;
-                entries.cursor.handle_completion(op, outcome)?;
-            }
-            if !entries.take()? {
-                return Ok(entries.into_found());
-            }
-        }
+        let entries = Entries::new(&self.log, range, self.log.next_index(), bytes_max)?;
+        read_entries(entries, self.disk.reader()).await
     }
 
     /// Returns a follower of the entries from `from` on, which continues as the log grows. If `from` is pruned, the
@@ -72,6 +63,21 @@ impl<S: StorageProvider> AsyncWal<S> {
     /// The last snapshot mark. `None` if there is none, or if a truncation removed it.
     pub fn snapshot(&self) -> Option<&SnapshotMark> {
         self.log.snapshot()
+    }
+}
+
+pub(super) async fn read_entries<S: StorageProvider>(
+    mut entries: Entries,
+    mut disk: ProviderDisk<S>,
+) -> Result<Vec<Entry>, ReadError> {
+    loop {
+        while let Some(op) = entries.seek()? {
+            let (op, outcome) = disk.perform(op).await;
+            entries.cursor.handle_completion(op, outcome)?;
+        }
+        if !entries.take()? {
+            return Ok(entries.into_found());
+        }
     }
 }
 

@@ -11,7 +11,8 @@ use samestep_provider_traits::{File, IoBufMut, OpenOptions, StorageProvider};
 use crate::disk::links::LinkCheck;
 use crate::disk::owner::OwnerProcess;
 use crate::error::Failure;
-use crate::op::{FileName, Op};
+use crate::id::SegmentId;
+use crate::op::{DiskError, FileName, Op};
 
 /// One directory of a provider's storage.
 pub(crate) struct ProviderDisk<S: StorageProvider> {
@@ -64,6 +65,23 @@ impl<S: StorageProvider> ProviderDisk<S> {
             }
             Poll::Ready(self.owner.check())
         })
+    }
+
+    /// Fails in a forked child.
+    #[inline]
+    pub(crate) fn check_owner(&self) -> Result<(), Failure> {
+        self.owner.check()
+    }
+
+    /// Closes the files of a log whose newest segment is `active`, and releases its lock. Returns the first failure.
+    pub(crate) async fn close_log(&mut self, active: SegmentId) -> Result<(), Failure> {
+        let mut result = Ok(());
+        for file in [FileName::Segment(active), FileName::Meta, FileName::Lock] {
+            let (op, outcome) = self.perform(Op::Close { file }).await;
+            let closed = outcome.map(drop).map_err(|error| Failure::Poisoned(DiskError::new(&op, error)));
+            result = result.and(closed);
+        }
+        result
     }
 
     /// Performs `op` and returns it with its outcome.

@@ -38,6 +38,11 @@ impl Follow {
         Self { cursor, start, next: start, seen: log.truncations().count(), left: None }
     }
 
+    /// Like [`Self::new`], but if `from` is pruned, the follower fails with [`FollowError::Pruned`].
+    pub(crate) fn exact(log: &Log, from: Index) -> Self {
+        Self { start: from, next: from, ..Self::new(log, from) }
+    }
+
     /// Moves to the next entry of `log`, which may have changed since the last call. If an operation must be performed
     /// first, returns it. `None` means that the entry is ready, or that no further entry is written yet.
     ///

@@ -78,7 +78,14 @@ pub struct Log {
     health: Health,
 }
 
+/// A request to a log. Its operations must be performed before the next step.
+type Step = fn(&mut Log) -> Result<(), Failure>;
+
 impl Log {
+    /// The steps that make everything durable, and mark the log as closed.
+    pub(crate) const CLOSING_STEPS: [Step; 4] =
+        [Self::request_sync, Self::stage_close, Self::request_sync, Self::finish_close];
+
     /// Takes over the state that recovery found. `start.requested` is the segment to start before anything else.
     pub(crate) fn new(options: Options, start: Start) -> Self {
         let meta = MetaFile::new(start.meta_next_sequence, start.meta_file_exists, start.meta_durable);

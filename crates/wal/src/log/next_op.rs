@@ -126,9 +126,16 @@ impl Log {
     pub fn abandon_op(&mut self) -> Result<(), Failure> {
         if self.in_flight.take().is_some() {
             let source = io::Error::other("the operation was abandoned, so its outcome is unknown").into();
-            self.poison_with(DiskError { op: "finish an operation", file: None, source });
+            self.poison_with(DiskError { op: DiskError::ABANDONED_OP, file: None, source });
         }
         self.check_poison()
+    }
+
+    /// Poisons the log, unless it is poisoned already, because the task that performs its operations has ended.
+    pub(crate) fn poison_by_ended_task(&mut self) {
+        let source = io::Error::other("the task was cancelled or has panicked").into();
+        self.in_flight = None;
+        self.poison_with(DiskError { op: DiskError::TASK_OP, file: None, source });
     }
 
     /// Decides whether the log opens although the first operations failed. On a full disk, the log can still be read

@@ -14,6 +14,7 @@ mod follow;
 mod full_disk;
 mod golden;
 mod load;
+mod local_wal;
 mod losses;
 mod lost_pages;
 mod model;

@@ -1,0 +1,226 @@
+//! A log that the tasks of one thread share.
+//!
+//! A caller only adds its request to the [`state`], and waits for the reply. The log's own [`task`] performs all
+//! writes and syncs, so no caller depends on another one being polled.
+
+use std::fmt;
+use std::ops::Range;
+use std::path::Path;
+use std::rc::Rc;
+
+use samestep_provider_traits::{StorageProvider, TaskProvider};
+use samestep_replay_traits::Index;
+
+use crate::async_wal::AsyncWal;
+use crate::async_wal::reads::read_entries;
+use crate::error::{AppendError, Error, OpenError, PruneError, ReadError, SyncError, TruncateError};
+use crate::log::range::Entries;
+use crate::options::{CommitPolicy, Options};
+use crate::read::segment_index::StateRecord;
+use crate::record::{Entry, NewRecord};
+use crate::recovery::report::RecoveryReport;
+
+mod follower;
+mod shared;
+mod state;
+mod task;
+
+pub use follower::LocalFollower;
+use shared::Shared;
+use state::{Change, Exclusive, Request};
+
+/// A handle to an open log that the tasks of one thread share, on any [`StorageProvider`]. Clones are handles to the
+/// same log. It writes the same files as [`Wal`](crate::Wal), and has the calls of [`SendWal`](crate::SendWal), except
+/// for `run`.
+///
+/// ```
+/// use samestep_memory_providers::MemoryWorld;
+/// use samestep_provider_traits::{Providers, TaskProvider};
+/// use samestep_wal::{Error, Index, LocalWal, LogId, Options};
+///
+/// async fn run(world: impl Providers) -> Result<(), Error> {
+///     let options = Options::default().new_log_id(LogId::new(*b"jobs of shard 00"));
+///     let (wal, _) = LocalWal::open(world.storage().clone(), world.task(), "log", options).await?;
+///
+///     // These appends share one write and one sync.
+///     let producers = ["resize a.png", "resize b.png"].map(|job| {
+///         let wal = wal.clone();
+///         world.task().spawn("producer", async move { wal.append(job).await })
+///     });
+///     let mut follower = wal.follow(wal.indices().start);
+///     assert_eq!(follower.next_entry().await?.payload, "resize a.png");
+///     for producer in producers {
+///         producer.await.expect("the task does not panic")?;
+///     }
+///     wal.prune_through(Index::new(1)).await?;
+///     Ok(wal.close().await?)
+/// }
+///
+/// // Providers in memory, for tests. A service passes those of `samestep-uring-rt` or `samestep-tokio-providers`.
+/// MemoryWorld::new(1).block_on(run).unwrap();
+/// ```
+///
+/// # Order and durability
+///
+/// Changes take effect in the order in which their futures are first polled. Each change is durable on return, under
+/// every [`CommitPolicy`]. Concurrent appends and state records form a *group*, which shares one write and one sync.
+/// The next group fills while one is on the disk. Reads and followers return only durable entries, and delay no change.
+/// A prune or a truncation waits for the changes before it, and later changes wait for it.
+///
+/// If a sync fails, each change of its group and all later ones return `Poisoned`. If the disk is full, all changes
+/// that are not written yet return `NoSpace`. They are removed, and the log stays usable.
+///
+/// # Timeouts and dropped futures
+///
+/// Any future may be dropped, or kept and never polled again. Its change then happens wholly or not at all, and no
+/// other call is affected. So after a timeout, the record may still become durable, and a retry may append it twice.
+///
+/// # Memory
+///
+/// A group is full when it exceeds [`Options::buffer_bytes`]. Further calls wait in order, each with a copy of its
+/// records. Dropping such a call frees the copy and cancels the change. So the log holds at most two groups, and one
+/// copy for each future that exists.
+///
+/// # The log's task
+///
+/// One task of the log performs the writes and syncs. The log has no thread and no clock, so a simulated run repeats
+/// exactly. It ignores [`Options::prepares_segments`] and [`Options::slow_sync`]. If the task is cancelled, for example
+/// because its runtime ends, each change returns `Poisoned`.
+///
+/// Dropping the last handle or follower loses no change that has returned `Ok`. If the task is writing, it finishes
+/// first, and the log stays locked until then. To open the log again at once, call [`Self::close`].
+pub struct LocalWal<S: StorageProvider> {
+    shared: Rc<Shared<S>>,
+}
+
+impl<S: StorageProvider> Clone for LocalWal<S> {
+    fn clone(&self) -> Self {
+        Self { shared: Rc::clone(&self.shared) }
+    }
+}
+
+impl<S: StorageProvider> fmt::Debug for LocalWal<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LocalWal").field("indices", &self.indices()).finish_non_exhaustive()
+    }
+}
+
+impl<S: StorageProvider> LocalWal<S> {
+    /// Opens the log in the directory `dir` of `storage` like [`AsyncWal::open`], and spawns its task with `tasks`.
+    ///
+    /// # Errors
+    ///
+    /// See [`OpenError`].
+    pub async fn open(
+        storage: S,
+        tasks: &impl TaskProvider,
+        dir: impl AsRef<Path>,
+        mut options: Options,
+    ) -> Result<(Self, RecoveryReport), OpenError> {
+        // The core then preallocates segments itself, and hides the records of a failed sync.
+        options.prepares_segments = false;
+        if !options.commit.is_durable_on_return() {
+            options.commit = CommitPolicy::StrictSync;
+        }
+        let (AsyncWal { log, disk, .. }, report) = AsyncWal::open(storage, dir, options).await?;
+        let shared = Rc::new(Shared::new(log, disk));
+        drop(tasks.spawn("samestep-wal", task::run(&shared, tasks.clone())));
+        Ok((Self { shared }, report))
+    }
+
+    /// Appends one record, and returns its index once it is durable.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Append`].
+    pub async fn append<'a>(&self, record: impl Into<NewRecord<'a>>) -> Result<Index, Error> {
+        self.append_batch(&[record.into()]).await
+    }
+
+    /// Appends `records` as one batch, and returns the index of the first once all are durable. The entries are
+    /// consecutive. A crash keeps the whole batch or none of it.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Append`].
+    pub async fn append_batch(&self, records: &[NewRecord<'_>]) -> Result<Index, Error> {
+        self.shared.call(|state| state.append(records)).await.map_err(AppendError::from)?
+    }
+
+    /// Stores `record` under the number `slot`, like [`AsyncWal::put_state`].
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Append`].
+    pub async fn put_state(&self, slot: u16, record: StateRecord) -> Result<(), Error> {
+        let request = Request::Change(Change::State(slot, record));
+        self.shared.call(|state| state.enqueue(request)).await.map_err(AppendError::from)?.map(drop)
+    }
+
+    /// Removes the entries from `from` on, like [`AsyncWal::truncate_suffix`].
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Truncate`].
+    pub async fn truncate_suffix(&self, from: Index) -> Result<(), Error> {
+        let request = Request::Exclusive(Exclusive::Truncate(from));
+        self.shared.call(|state| state.enqueue(request)).await.map_err(TruncateError::from)?.map(drop)
+    }
+
+    /// Removes the entries up to and including `index`, like [`AsyncWal::prune_through`].
+    ///
+    /// # Errors
+    ///
+    /// See [`PruneError`].
+    pub async fn prune_through(&self, index: Index) -> Result<(), PruneError> {
+        let request = Request::Exclusive(Exclusive::Prune(index));
+        Ok(self.shared.call(|state| state.enqueue(request)).await.map(drop)?)
+    }
+
+    /// Reads the entries of `range`, in order, and verifies each. Stops before the payloads exceed `bytes_max` bytes in
+    /// total, but returns at least one entry unless the range is empty. If appends of the range are in flight, waits
+    /// until they are durable.
+    ///
+    /// # Errors
+    ///
+    /// See [`ReadError`]. The call fails if the range is not wholly in the log, or if an entry is corrupt.
+    pub async fn entries(&self, range: Range<Index>, bytes_max: u64) -> Result<Vec<Entry>, ReadError> {
+        self.shared.enter().await?;
+        let entries = self.shared.until(|state| {
+            let (log, durable_next) = (&state.log, state.log.durable_next());
+            if state.is_closed() {
+                return Some(Err(ReadError::Closed));
+            }
+            let is_in_flight = durable_next < range.end && range.end <= log.next_index();
+            (!is_in_flight).then(|| Entries::new(log, range.clone(), durable_next, bytes_max))
+        });
+        read_entries(entries.await?, self.shared.reader()).await
+    }
+
+    /// Returns a follower of the durable entries from `from` on. To replay the whole log, start at
+    /// `indices().start`.
+    pub fn follow(&self, from: Index) -> LocalFollower<S> {
+        LocalFollower::new(Rc::clone(&self.shared), from)
+    }
+
+    /// The last record that [`Self::put_state`] stored in `slot`, if any. Its call may still be in flight.
+    pub fn state(&self, slot: u16) -> Option<StateRecord> {
+        self.shared.state().log.states().get(&slot).cloned()
+    }
+
+    /// The indices of all entries, including those whose appends are in flight. An append that waits for a place in a
+    /// group has no index yet.
+    pub fn indices(&self) -> Range<Index> {
+        let log = &self.shared.state().log;
+        log.live_first()..log.next_index()
+    }
+
+    /// Waits for the earlier changes, and closes the log for all handles. Their later calls return `Closed`.
+    ///
+    /// # Errors
+    ///
+    /// See [`SyncError`]. The log is closed even after an error.
+    pub async fn close(self) -> Result<(), SyncError> {
+        Ok(self.shared.call(|state| state.enqueue(Request::Exclusive(Exclusive::Close))).await.map(drop)?)
+    }
+}

@@ -1,0 +1,307 @@
+//! The calls of a shared log, from their first poll to their reply. This state machine does no I/O.
+//!
+//! | Place of a call | If its future is dropped |
+//! |---|---|
+//! | `waiting`: it has its position, and a copy of its records | the call is removed |
+//! | `staged`: its frames are in the core | the change continues |
+//! | `exclusive`: the log's task performs it alone | the change continues |
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+
+use samestep_replay_traits::Index;
+
+use crate::error::{AppendError, Error, Failure, StageError};
+use crate::id::Lsn;
+use crate::log::Log;
+use crate::op::Op;
+use crate::read::segment_index::StateRecord;
+use crate::record::NewRecord;
+
+pub(super) struct State {
+    pub(super) log: Log,
+    /// The calls that the core has not accepted yet, by their positions.
+    waiting: BTreeMap<u64, (Request, Rc<Reply>)>,
+    /// The changes that are not durable yet, oldest first.
+    staged: VecDeque<Staged>,
+    exclusive: Option<Rc<Reply>>,
+    /// The answer to all calls, once the log's task has ended.
+    end: Option<Failure>,
+    last_key: u64,
+    /// The log's task, while it is idle.
+    idle_task: Option<Waker>,
+    /// Reads and followers that wait for a change of the log.
+    pub(super) watchers: BTreeMap<u64, Waker>,
+    /// The wakers to call once the state is not borrowed any more.
+    pub(super) woken: Vec<Waker>,
+}
+
+pub(super) enum Request {
+    Change(Change),
+    Exclusive(Exclusive),
+}
+
+/// A request that shares a sync with its neighbours.
+pub(super) enum Change {
+    /// Each record without its payload, and a copy of the payload.
+    Batch(Vec<(NewRecord<'static>, Vec<u8>)>),
+    State(u16, StateRecord),
+}
+
+/// A request that runs while no other change is in flight.
+#[derive(Clone, Copy)]
+pub(super) enum Exclusive {
+    Truncate(Index),
+    Prune(Index),
+    Close,
+}
+
+/// The outer error is a failure of the log, and the inner one that of the request. Only appends use the index.
+pub(super) type Outcome = Result<Result<Index, Error>, Failure>;
+
+/// The answer to a new call.
+pub(super) enum Submitted {
+    Refused(Outcome),
+    /// `position` is the call's key for [`State::cancel`], if the call waits.
+    Accepted {
+        reply: Rc<Reply>,
+        position: Option<u64>,
+    },
+}
+
+/// The slot in which a caller finds its outcome.
+#[derive(Default)]
+pub(super) struct Reply {
+    outcome: Cell<Option<Outcome>>,
+    waker: Cell<Option<Waker>>,
+}
+
+/// The next job of the log's task.
+pub(super) enum Job {
+    /// Make the staged changes durable.
+    Commit,
+    /// Perform the operations that the call at this position waits for, such as those of a new segment.
+    Unblock(u64),
+    Run(Exclusive),
+    /// An operation that no call waits for.
+    Maintain(Op),
+}
+
+struct Staged {
+    /// The change is durable once the log is durable up to here.
+    end: Lsn,
+    first: Index,
+    reply: Rc<Reply>,
+}
+
+/// The side of the callers.
+impl State {
+    pub(super) fn new(log: Log) -> Self {
+        Self {
+            log,
+            waiting: BTreeMap::new(),
+            staged: VecDeque::new(),
+            exclusive: None,
+            end: None,
+            last_key: 0,
+            idle_task: None,
+            watchers: BTreeMap::new(),
+            woken: Vec::new(),
+        }
+    }
+
+    /// Stages `records` if no earlier call waits and the core accepts them. Otherwise enqueues a copy.
+    pub(super) fn append(&mut self, records: &[NewRecord<'_>]) -> Submitted {
+        if let Some(end) = &self.end {
+            return Submitted::Refused(Err(end.clone()));
+        }
+        if self.waiting.is_empty() && self.exclusive.is_none() {
+            match self.log.stage(records) {
+                Ok(first) => {
+                    let reply = Rc::<Reply>::default();
+                    self.push_staged(first, Rc::clone(&reply));
+                    self.woken.extend(self.idle_task.take());
+                    return Submitted::Accepted { reply, position: None };
+                }
+                Err(StageError::Append(error)) => return Submitted::Refused(Ok(Err(error.into()))),
+                Err(StageError::Full) => {}
+            }
+        }
+        // An oversized batch is refused before it is copied. A required index can be checked only in its turn.
+        let first = records.first().and_then(|record| record.index).unwrap_or(self.log.next_index());
+        match self.log.check(records, first) {
+            Ok(_) | Err(AppendError::Index { .. }) => {}
+            Err(error) => return Submitted::Refused(Ok(Err(error.into()))),
+        }
+        let copy = |record: &NewRecord<'_>| (record.with_payload(&[]), record.payload.to_vec());
+        self.enqueue(Request::Change(Change::Batch(records.iter().map(copy).collect())))
+    }
+
+    /// Gives `request` the position after all earlier calls.
+    pub(super) fn enqueue(&mut self, request: Request) -> Submitted {
+        if let Some(end) = &self.end {
+            return Submitted::Refused(Err(end.clone()));
+        }
+        let (position, reply) = (self.next_key(), Rc::<Reply>::default());
+        self.waiting.insert(position, (request, Rc::clone(&reply)));
+        self.woken.extend(self.idle_task.take());
+        Submitted::Accepted { reply, position: Some(position) }
+    }
+
+    /// Removes the call at `position`, if it still waits.
+    pub(super) fn cancel(&mut self, position: u64) {
+        self.waiting.remove(&position);
+    }
+
+    /// A number above all earlier ones, for a position or a watcher.
+    pub(super) fn next_key(&mut self) -> u64 {
+        self.last_key += 1;
+        self.last_key
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        matches!(self.end, Some(Failure::Closed))
+    }
+}
+
+/// The side of the log's task.
+impl State {
+    /// Stages waiting changes, and returns the next job. If there is none, the task is idle.
+    pub(super) fn next_job(&mut self) -> Option<Job> {
+        self.stage_waiting();
+        if !self.staged.is_empty() {
+            return Some(Job::Commit);
+        }
+        if let Some((&position, (Request::Change(_), _))) = self.waiting.first_key_value() {
+            return Some(Job::Unblock(position));
+        }
+        // Otherwise, a prune could remove a segment before its sidecar is written, and leave that file behind.
+        if let Some(op) = self.end.is_none().then(|| self.log.poll_op()).flatten() {
+            return Some(Job::Maintain(op));
+        }
+        let (_, (Request::Exclusive(request), reply)) = self.waiting.pop_first()? else {
+            unreachable!("a waiting change must be handled above")
+        };
+        self.exclusive = Some(reply);
+        Some(Job::Run(request))
+    }
+
+    /// Stages the waiting changes in order, until the core is full or an exclusive request comes.
+    pub(super) fn stage_waiting(&mut self) {
+        while let Some(front) = self.waiting.first_entry()
+            && let (Request::Change(change), _) = front.get()
+        {
+            let staged = match change {
+                Change::Batch(copies) => {
+                    let records: Vec<_> =
+                        copies.iter().map(|(record, payload)| record.with_payload(payload)).collect();
+                    self.log.stage(&records)
+                }
+                Change::State(slot, record) => self.log.stage_state(*slot, record).map(|()| record.index),
+            };
+            match staged {
+                Ok(first) => {
+                    let (_, reply) = front.remove();
+                    self.push_staged(first, reply);
+                }
+                Err(StageError::Append(error)) => {
+                    front.remove().1.send(Ok(Err(error.into())), &mut self.woken)
+                }
+                Err(StageError::Full) => return,
+            }
+        }
+    }
+
+    /// The number of staged changes, or `None` if the group can take no further call.
+    pub(super) fn open_group_len(&self) -> Option<usize> {
+        self.waiting.is_empty().then_some(self.staged.len())
+    }
+
+    /// Completes the core's operation, and answers the changes that it has made durable or removed.
+    pub(super) fn handle_completion(&mut self, op: Op, outcome: io::Result<u64>) -> Result<(), Failure> {
+        let completed = self.log.handle_completion(op, outcome);
+        let durable = self.log.durable_watermark();
+        let count = self.staged.partition_point(|change| change.end <= durable);
+        for change in self.staged.drain(..count) {
+            change.reply.send(Ok(Ok(change.first)), &mut self.woken);
+        }
+        if let Err(failure) = &completed {
+            let kept_end = if failure.is_retryable() { self.log.end_watermark() } else { durable };
+            let kept = self.staged.partition_point(|change| change.end <= kept_end);
+            for change in self.staged.drain(kept..) {
+                change.reply.send(Err(failure.clone()), &mut self.woken);
+            }
+        }
+        self.wake_watchers();
+        completed
+    }
+
+    /// Fails the call at `position`, if it still waits.
+    pub(super) fn fail_waiting(&mut self, position: u64, failure: Failure) {
+        if let Some((_, reply)) = self.waiting.remove(&position) {
+            reply.send(Err(failure), &mut self.woken);
+        }
+    }
+
+    pub(super) fn finish_exclusive(&mut self, outcome: Outcome) {
+        self.exclusive.take().expect("an exclusive request must be running").send(outcome, &mut self.woken);
+    }
+
+    /// Whether a call has arrived for the log's task. If not, the next one wakes the task.
+    pub(super) fn poll_calls(&mut self, cx: &Context<'_>) -> Poll<()> {
+        if self.staged.is_empty() && self.waiting.is_empty() {
+            self.idle_task = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        Poll::Ready(())
+    }
+
+    /// Answers all calls with `failure`, now and later.
+    pub(super) fn stop(&mut self, failure: &Failure) {
+        self.end = Some(failure.clone());
+        let staged = self.staged.drain(..).map(|change| change.reply);
+        let waiting = std::mem::take(&mut self.waiting).into_values().map(|(_, reply)| reply);
+        for reply in staged.chain(self.exclusive.take()).chain(waiting) {
+            reply.send(Err(failure.clone()), &mut self.woken);
+        }
+        self.wake_watchers();
+    }
+
+    fn push_staged(&mut self, first: Index, reply: Rc<Reply>) {
+        self.staged.push_back(Staged { end: self.log.end_watermark(), first, reply });
+    }
+
+    fn wake_watchers(&mut self) {
+        self.woken.extend(std::mem::take(&mut self.watchers).into_values());
+    }
+}
+
+/// The idle task does not keep the log alive, and ends with it.
+impl Drop for State {
+    fn drop(&mut self) {
+        self.idle_task.take().into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Reply {
+    pub(super) fn poll(&self, cx: &Context<'_>) -> Poll<Outcome> {
+        if let Some(outcome) = self.outcome.take() {
+            return Poll::Ready(outcome);
+        }
+        self.waker.set(Some(cx.waker().clone()));
+        Poll::Pending
+    }
+
+    /// Keeps the outcome from waking a caller that is gone.
+    pub(super) fn forget_caller(&self) {
+        self.waker.set(None);
+    }
+
+    fn send(&self, outcome: Outcome, woken: &mut Vec<Waker>) {
+        self.outcome.set(Some(outcome));
+        woken.extend(self.waker.take());
+    }
+}
