@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Mutex;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::task::{Context, Poll, Waker};
 
 use super::service_group::Permit;
@@ -14,6 +14,7 @@ use super::start_and_end::{StartBarrier, Watchers};
 use super::{Shard, lock};
 use crate::base::contain;
 use crate::base::wait_reason::WaitsOn;
+use crate::shard::locals::LocalId;
 
 pub(super) type Call = Box<dyn Start>;
 
@@ -44,7 +45,11 @@ pub(super) struct Peer {
     pub(super) has_failed: AtomicBool,
     /// Its program returned or panicked.
     pub(super) has_ended: AtomicBool,
-    /// Its tasks that wait for the failure of another shard.
+    /// Number of its calls of [`Sharded::join`](crate::Sharded::join).
+    pub(super) joins: AtomicUsize,
+    /// The id of the values of each such call. Only the list of shard 0 is used.
+    pub(super) join_ids: Mutex<Vec<LocalId>>,
+    /// Its tasks that wait for another shard to join, end or fail.
     pub(super) watchers: Mutex<Watchers>,
 }
 
@@ -92,6 +97,8 @@ impl Peer {
             inbox: Mutex::new(inbox),
             has_failed: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
+            joins: AtomicUsize::new(0),
+            join_ids: Mutex::default(),
             watchers: Mutex::default(),
         }
     }

@@ -163,6 +163,9 @@ fn run_built_by<Fut: Future<Output: Send + 'static>>(
 /// Like [`run_shards`], with one shard per processor that this process may use, or fewer if it has a CPU quota. See
 /// [`Machine::shards`].
 ///
+/// **The number of shards can differ at the next start.** If a key's shard decides which file has the key, store the
+/// number with the data, and pass it to [`run_shards`]. Otherwise, a restart with fewer processors hides keys.
+///
 /// # Errors
 ///
 /// The errors of [`run_shards`]. [`StartError::Refused`] if the system does not report the processors of this process.

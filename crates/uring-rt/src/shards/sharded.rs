@@ -14,6 +14,9 @@ use crate::shards::{Caller, Shard};
 /// One value per shard. Each value is created, used and dropped on its own shard. Clones are handles to the same
 /// values.
 ///
+/// In a server, the program of each shard creates its value, and passes it to [`Self::join`]. Alternatively, one
+/// program or another thread creates all values with [`Self::start`].
+///
 /// [`Self::stop`] drops the values. Otherwise each value is dropped when its shard ends, on the shard's thread.
 ///
 /// ```
@@ -81,12 +84,46 @@ impl<T: 'static> Sharded<T> {
         }
     }
 
+    /// Stores `value` as the value of `shard`, waits until all shards have stored theirs, and returns a handle to all
+    /// values. The program of each shard must call this. If there are several such calls, their order and their types
+    /// must be the same on all shards.
+    ///
+    /// A program creates its value itself, so it can return an error, and can share the `Rc` with its own tasks.
+    ///
+    /// ```
+    /// use std::cell::Cell;
+    /// use std::rc::Rc;
+    ///
+    /// use samestep_uring_rt::{CallError, DriverChoice, Runtime, Sharded, run_shards};
+    ///
+    /// let builder = Runtime::builder().driver(DriverChoice::RingOrThreads);
+    /// let outputs = run_shards(2, &builder, |shard| async move {
+    ///     let own = Rc::new(Cell::new(10 + shard.number()));
+    ///     let all = Sharded::join(&shard, Rc::clone(&own)).await?;
+    ///     let other = all.invoke_on(1 - shard.number(), |value| async move { value.get() }).await?;
+    ///     Ok::<_, CallError>((own.get(), other))
+    /// })?;
+    /// assert_eq!(outputs, [Ok((10, 11)), Ok((11, 10))]);
+    /// # Ok::<_, Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`CallError::Ended`] if the program of another shard has returned or panicked without this call. The value is
+    /// then not stored.
+    pub async fn join(shard: &Shard, value: Rc<T>) -> Result<Self, CallError> {
+        Ok(Self { caller: shard.caller(), id: shard.join(value).await?, of: PhantomData })
+    }
+
     /// Returns the value that belongs to `shard`, or `None` if that value was stopped.
     pub fn local(&self, shard: &Shard) -> Option<Rc<T>> {
         shard.core().locals.get(self.id)
     }
 
     /// Calls `call` on shard `target` with that shard's value. Runs the returned future there, and returns its output.
+    ///
+    /// As with [`Caller::submit_to`], the call is sent at its first poll, and a sent call continues if its future is
+    /// dropped. To keep several calls in flight, pass them to `join_all` of the crate futures-util.
     ///
     /// # Errors
     ///

@@ -3,16 +3,19 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
+use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::task::{Poll, Waker};
 use std::thread;
 
+use super::call::CallError;
 use super::inbox::Peer;
 use super::{Shard, lock};
 
 use crate::base::budget;
 use crate::base::contain;
+use crate::shard::locals::LocalId;
 
 impl Shard {
     /// Waits until the program of another shard panics, and returns the number of that shard. Never returns if no other
@@ -51,16 +54,48 @@ impl Shard {
         self.other_shard(|other| other.has_ended.load(Ordering::Acquire))
     }
 
+    /// Stores `value` under the id of this shard's next join, and waits until all shards have done the same. If a
+    /// program ends first, removes the value.
+    pub(super) async fn join<T: 'static>(&self, value: Rc<T>) -> Result<LocalId, CallError> {
+        let peers = &self.caller.peers;
+        let earlier = peers[self.number].joins.load(Ordering::Relaxed);
+        let id = {
+            let mut ids = lock(&peers[0].join_ids);
+            if ids.len() == earlier {
+                ids.push(LocalId::next());
+            }
+            ids[earlier]
+        };
+        self.core.locals.insert(id, value);
+        peers[self.number].joins.store(earlier + 1, Ordering::Release);
+        wake_watchers(peers);
+        let has_joined = move |peer: &Peer| peer.joins.load(Ordering::Acquire) > earlier;
+        let outcome = self.watch(move |peers, _| {
+            // The end is read first, because a shard may join and then end.
+            let is_missing = |peer: &Peer| peer.has_ended.load(Ordering::Acquire) && !has_joined(peer);
+            peers.iter().position(is_missing).map(Err).or(peers.iter().all(has_joined).then_some(Ok(id)))
+        });
+        outcome.await.map_err(|shard| {
+            drop(self.core.locals.remove::<T>(id));
+            CallError::Ended { shard }
+        })
+    }
+
     /// Waits for another shard for which `is_wanted` returns true.
     fn other_shard(&self, is_wanted: fn(&Peer) -> bool) -> impl Future<Output = usize> + use<> {
+        self.watch(move |peers, own| (0..peers.len()).find(|&other| other != own && is_wanted(&peers[other])))
+    }
+
+    /// Calls `check` with all shards and the number of this one, now and whenever a shard joins or ends, until it
+    /// returns a value.
+    fn watch<T, C: Fn(&[Peer], usize) -> Option<T>>(&self, check: C) -> impl Future<Output = T> + use<T, C> {
         let watch =
             Watch { peers: Arc::clone(&self.caller.peers.0), number: self.number, ticket: Cell::new(None) };
         let mut charge = budget::Charge::default();
         poll_fn(move |cx| {
             watch.wake(cx.waker());
-            let mut others = watch.peers.iter().enumerate().filter(|(number, _)| *number != watch.number);
-            let Some((number, _)) = others.find(|(_, peer)| is_wanted(peer)) else { return Poll::Pending };
-            charge.poll(cx).map(|()| number)
+            let Some(found) = check(&watch.peers, watch.number) else { return Poll::Pending };
+            charge.poll(cx).map(|()| found)
         })
     }
 }
@@ -80,7 +115,7 @@ struct Watch {
 }
 
 impl Watch {
-    /// Registers `waker` to be woken when a shard ends or fails.
+    /// Registers `waker` to be woken when a shard joins, ends or fails.
     fn wake(&self, waker: &Waker) {
         let before = {
             let watchers = &mut *lock(&self.peers[self.number].watchers);
@@ -105,6 +140,10 @@ impl Drop for Watch {
 /// Reports to the other shards that a program has returned.
 pub(super) fn report_end(peers: &[Peer], number: usize) {
     peers[number].has_ended.store(true, Ordering::Release);
+    wake_watchers(peers);
+}
+
+fn wake_watchers(peers: &[Peer]) {
     for peer in peers {
         let watchers = std::mem::take(&mut lock(&peer.watchers).by_ticket);
         watchers.into_values().for_each(contain::wake);

@@ -14,6 +14,7 @@ mod fairness;
 mod files;
 mod generated;
 mod invalid_input;
+mod joins;
 mod killed;
 mod listeners;
 mod machine;

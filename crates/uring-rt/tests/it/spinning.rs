@@ -178,6 +178,7 @@ async fn check_calls_from(shard: &Shard) {
     check![sender.send(1), receiver.recv(), senders.send_to(1, 1), senders.send_to(2, 1)];
     drop(senders);
     check![receivers.recv(), receivers.recv_from(1), receivers.recv_from(2), shard.ended_shard()];
+    check![Sharded::join(shard, std::rc::Rc::new(1))];
     let caller = shard.caller();
     let (group, pointer) = (caller.service_group("group", 1), shard.share(1));
     let sharded = Sharded::start(&caller, async |_| 1).await.unwrap();
