@@ -1,0 +1,95 @@
+//! Runs one store on each shard of uring-rt, and distributes the clients among the shards.
+
+use std::net::SocketAddr;
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+use samestep_durable_kv::store::Store;
+use samestep_durable_kv::{Error, connection};
+use samestep_provider_traits::{
+    NetworkProvider, Providers, TaskProvider, TcpListener, TcpStream, TimeProvider,
+};
+use samestep_uring_rt::{
+    CallError, DriverChoice, Runtime, Shard, Sharded, UringListener, UringProviders, run_shards,
+};
+
+/// Serves GET, SET, DEL and PING to Redis clients. Each confirmed write is durable, so any signal may end the server.
+#[derive(Clone, Debug, clap::Parser)]
+pub(crate) struct Options {
+    /// Existing directory for the logs
+    dir: PathBuf,
+    /// Address to listen on; port 0 picks a free port
+    #[arg(long, default_value = "127.0.0.1:6380")]
+    listen: SocketAddr,
+    /// Number of shards, each with a thread and a log; a directory keeps the number of its first start
+    #[arg(long, default_value = "1")]
+    shards: NonZeroUsize,
+    /// Size of each file of a log, and the least garbage that starts a compaction
+    #[arg(long, default_value_t = 16 << 20)]
+    segment_bytes: u64,
+}
+
+/// The state of one shard.
+struct Part {
+    shard: Shard,
+    world: UringProviders,
+    store: Store<UringProviders>,
+}
+
+pub(crate) fn run(options: Options) -> Result<(), Error> {
+    // Without io_uring, as in many containers, all shards use threads.
+    let builder = Runtime::builder().driver(DriverChoice::RingOrThreads);
+    let ended = run_shards(options.shards.get(), &builder, move |shard| run_shard(shard, options.clone()))?;
+    ended.into_iter().collect()
+}
+
+/// Returns the error of this shard, or `Ok` if another shard has ended first.
+async fn run_shard(shard: Shard, options: Options) -> Result<(), Error> {
+    let world = shard.providers(&options.dir, 0)?;
+    let store = Store::open(&world, shard.number(), shard.count(), options.segment_bytes).await?;
+    let part = Rc::new(Part { shard: shard.clone(), world, store });
+    let parts = match Sharded::join(&shard, Rc::clone(&part)).await {
+        Err(CallError::Ended { .. }) => return Ok(()),
+        joined => joined?,
+    };
+    if shard.number() == 0 {
+        let listener = part.world.network().bind(options.listen).await;
+        let listener = listener.map_err(|error| format!("cannot listen on {}: {error}", options.listen))?;
+        println!("listening on {}", listener.local_addr()?);
+        drop(part.world.task().spawn("accept", accept(listener, Rc::clone(&part), parts)));
+    }
+    match select(pin!(part.store.maintain()), pin!(shard.ended_shard())).await {
+        Either::Left((failed, _)) => failed,
+        Either::Right(_) => Ok(()),
+    }
+}
+
+/// Moves each new connection to the next shard.
+async fn accept(listener: UringListener, own: Rc<Part>, parts: Sharded<Part>) {
+    for target in (0..own.shard.count()).cycle() {
+        let Ok((stream, _)) = listener.accept().await else {
+            // For example, the process has no free descriptor until a client leaves.
+            own.world.time().sleep(Duration::from_millis(100)).await;
+            continue;
+        };
+        let Some((socket, _nothing_was_read)) = stream.detach().await else { continue };
+        let all = parts.clone();
+        let start =
+            async |part: Rc<Part>| drop(part.world.task().spawn("client", serve(socket, part.clone(), all)));
+        let _fails_only_at_the_end = parts.invoke_on(target, start).await;
+    }
+}
+
+async fn serve(socket: std::net::TcpStream, own: Rc<Part>, parts: Sharded<Part>) -> Result<(), Error> {
+    let execute = async |owner, commands| {
+        if owner == own.shard.number() {
+            return own.store.execute(commands).await;
+        }
+        parts.invoke_on(owner, async |part| part.store.execute(commands).await).await?
+    };
+    connection::serve(own.world.network().stream_from(socket)?, own.shard.count(), execute).await
+}

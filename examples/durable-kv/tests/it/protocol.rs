@@ -1,0 +1,48 @@
+//! The parser, on requests that are cut, changed or too large.
+
+use samestep_durable_kv::resp::{NoRequest, Request, parse};
+
+use crate::request;
+
+#[test]
+fn each_prefix_of_a_request_is_incomplete() {
+    let whole = request(&["set", "key\r\n", "a longer value"]);
+    for len in 0..whole.len() {
+        assert!(matches!(parse(&mut &whole[..len]), Err(NoRequest::Incomplete)), "{len}");
+    }
+    let mut input = &whole.repeat(2)[..];
+    assert!(matches!(parse(&mut input), Ok(Request::Command(set)) if set.key() == b"key\r\n"));
+    assert_eq!(input, whole);
+}
+
+#[test]
+fn each_wrong_byte_of_the_framing_is_refused() {
+    let whole = request(&["GET", "k"]);
+    for position in (0..whole.len()).filter(|&position| !whole[position].is_ascii_alphabetic()) {
+        for byte in (0..=255).filter(|&byte| byte != whole[position]) {
+            let mut changed = whole.clone();
+            changed[position] = byte;
+            let outcome = parse(&mut &changed[..]);
+            // A digit can make another valid request, or the start of one.
+            assert!(byte.is_ascii_digit() || matches!(outcome, Err(NoRequest::Refused(_))), "{changed:?}");
+        }
+    }
+}
+
+#[test]
+fn a_request_beyond_a_limit_is_refused_before_it_has_arrived() {
+    let endless_number = format!("*{}", "0".repeat(10));
+    for start in ["*65\r\n", "*1\r\n$1048576\r\n", "*1\r\n$99999999999999999999", &endless_number] {
+        let outcome = parse(&mut start.as_bytes());
+        assert!(matches!(outcome, Err(NoRequest::Refused(error)) if error.contains("at most")), "{start}");
+    }
+}
+
+#[test]
+fn other_commands_get_an_error() {
+    for words in [&[][..], &["GET"], &["SET", "key", "value", "NX"], &["FLUSHALL"]] {
+        let outcome = parse(&mut &request(words)[..]);
+        assert!(matches!(outcome, Ok(Request::Answered(reply)) if reply.starts_with("-ERR")), "{words:?}");
+    }
+    assert!(matches!(parse(&mut &request(&["MULTI"])[..]), Err(NoRequest::Refused(_))));
+}
