@@ -21,6 +21,7 @@ mod disk;
 mod emission;
 mod engines;
 mod export;
+mod kv;
 mod lmdb;
 mod mapped;
 mod payload;
@@ -46,6 +47,8 @@ enum Command {
     Wal(WalArgs),
     /// List the rows, each with its engines and its baseline.
     Rows,
+    /// Load the example durable-kv and Redis with redis-benchmark.
+    Kv(kv::KvArgs),
     /// Walk, verify and replay event logs in LMDB, compared with LMDB's own library.
     Lmdb(lmdb::LmdbArgs),
     /// Run one measurement of `lmdb` in this process.
@@ -117,6 +120,7 @@ fn main() -> ExitCode {
             Ok(())
         }
         Command::One(args) => worker::run(&args),
+        Command::Kv(args) => kv::run(&args),
         Command::Lmdb(args) => lmdb::run(&args),
         Command::Export(args) => export::run(&args),
         Command::Emission(args) => emission::run(&args),

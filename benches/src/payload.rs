@@ -7,7 +7,7 @@
 use crate::Result;
 
 /// Makes the payloads of one writer, in order.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Payloads {
     bytes: Vec<u8>,
     number: u64,

@@ -192,7 +192,7 @@ pub(crate) const ROWS: &[Row] = &[
         name: "synced-256-flight64",
         title: "1 writer with 64 appends of 256 B in flight, each durable",
         baseline: "64 records in one write + fdatasync inside a zero-filled file",
-        engines: &[Baseline, Ours, RaftEngine, Okaywal, Walrus],
+        engines: &[Baseline, Ours, OursTasks, RaftEngine, Okaywal, Walrus],
         work: SYNCED,
         writers: 1,
         in_flight: 64,

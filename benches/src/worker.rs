@@ -189,10 +189,7 @@ impl Loop {
 
     fn append(&mut self, writer: &mut (dyn Writer + Send), records: u64) -> Result<()> {
         let Some(latencies) = &mut self.latencies else {
-            for _ in 0..records {
-                writer.append(self.payloads.next())?;
-            }
-            return Ok(());
+            return writer.append_many(&mut self.payloads, records);
         };
         let mut last = Instant::now();
         for _ in 0..records {
@@ -266,10 +263,7 @@ fn count(engine: Engine, dir: &Path, row: &Row) -> Result<Figures> {
 
 fn append_all(subject: &mut dyn Subject, row: &Row) -> Result<()> {
     let mut writers = subject.writers(1);
-    let mut payloads = Payloads::new(0, row.payload_bytes);
-    for _ in 0..row.records {
-        writers[0].append(payloads.next())?;
-    }
+    writers[0].append_many(&mut Payloads::new(0, row.payload_bytes), row.records)?;
     writers[0].flush()
 }
 

@@ -25,6 +25,11 @@ pub fn tree_cpu_seconds() -> f64 {
     tree_seconds("self")
 }
 
+/// Like [`tree_cpu_seconds`], for the process `id`.
+pub fn tree_cpu_seconds_of(id: u32) -> f64 {
+    tree_seconds(&id.to_string())
+}
+
 /// A memory field of `/proc/self/status`, such as `VmRSS` or `VmHWM`, in KiB.
 pub fn memory_kib(field: &str) -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;

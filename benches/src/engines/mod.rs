@@ -7,13 +7,14 @@ use std::time::Duration;
 use clap::ValueEnum;
 
 use crate::Result;
-use crate::payload::Checker;
+use crate::payload::{Checker, Payloads};
 use crate::rows::{Durability, Row, Work};
 
 mod baseline;
 mod baseline_threads;
 mod okaywal;
 mod ours;
+mod ours_tasks;
 mod raft_engine;
 pub(crate) mod walrus;
 
@@ -42,6 +43,8 @@ pub(crate) enum Engine {
     OursGroup,
     /// samestep-wal, replayed with `replay_parallel` by two threads. Appends as `Ours`.
     OursParallel,
+    /// samestep-wal's `LocalWal` on uring-rt, with one task for each append in flight.
+    OursTasks,
     /// raft-engine 0.4.2: no compression, prefilled files, one region per writer.
     RaftEngine,
     /// okaywal 0.3.1: a preallocated segment, and no checkpoint during the measurement.
@@ -61,6 +64,7 @@ impl Engine {
             Self::Ours => "ours",
             Self::OursGroup => "ours, Group",
             Self::OursParallel => "ours, 2 threads",
+            Self::OursTasks => "ours, tasks on uring-rt",
             Self::RaftEngine => "raft-engine 0.4.2",
             Self::Okaywal => "okaywal 0.3.1",
             Self::Walrus => "walrus-rust 0.2.0",
@@ -134,6 +138,11 @@ pub(crate) trait Writer {
     /// Appends a record. It is durable on return if the log was opened as synced with one append in flight.
     fn append(&mut self, payload: &[u8]) -> Result<()>;
 
+    /// Appends the next `records` payloads.
+    fn append_many(&mut self, payloads: &mut Payloads, records: u64) -> Result<()> {
+        (0..records).try_for_each(|_| self.append(payloads.next()))
+    }
+
     /// Writes all buffered records to the operating system, and waits for the appends in flight.
     fn flush(&mut self) -> Result<()> {
         Ok(())
@@ -160,6 +169,7 @@ pub(crate) fn open(engine: Engine, dir: &Path, setup: &Setup) -> Result<Opened> 
         Engine::BaselineThreads => baseline_threads::open(dir, setup),
         Engine::Ours | Engine::OursParallel => ours::open(dir, setup, Grouping::Greedy),
         Engine::OursGroup => ours::open(dir, setup, Grouping::Gathering),
+        Engine::OursTasks => ours_tasks::open(dir, setup),
         Engine::RaftEngine => raft_engine::open(dir, setup),
         Engine::Okaywal => okaywal::open(dir, setup),
         Engine::Walrus => walrus::open(dir, setup),
@@ -178,6 +188,7 @@ pub(crate) fn replay(
             baseline::replay(engine, dir, setup, checker)
         }
         Engine::Ours | Engine::OursGroup => ours::replay(dir, setup, checker),
+        Engine::OursTasks => ours::replay(&dir.join(ours_tasks::LOG), setup, checker),
         Engine::OursParallel => ours::replay_parallel(dir, setup, checker),
         Engine::RaftEngine => raft_engine::replay(dir, setup, checker),
         Engine::Okaywal => okaywal::replay(dir, setup, checker),

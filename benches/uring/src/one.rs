@@ -38,9 +38,9 @@ pub(crate) fn measure(row: &Row, subject: Subject, size: u64, dir: &Path) -> Res
         (Subject::Tokio, Work::Calls { shards }) => calls::of_tokio(shards, size),
         #[cfg(feature = "peers")]
         (Subject::TokioWorkers, Work::Calls { shards }) => calls::of_tokio_workers(shards, size),
-        (Subject::Ours, Work::HttpShards) => http::shards::on_ours(size),
+        (Subject::Ours, Work::HttpShards(design)) => http::shards::on_ours(design, size),
         #[cfg(feature = "peers")]
-        (Subject::Tokio, Work::HttpShards) => http::shards::on_tokio(size),
+        (Subject::Tokio, Work::HttpShards(design)) => http::shards::on_tokio(design, size),
         (Subject::Ours, Work::Http(load)) => Ours::run(Setup::Timers, |peer| http::serve(peer, load, size)),
         #[cfg(feature = "peers")]
         (Subject::Tokio, Work::Http(load)) => Tokio::run(Setup::Timers, |peer| http::serve(peer, load, size)),
@@ -115,7 +115,7 @@ fn run<P: Peer>(work: Work, size: u64, dir: &Path, syncing: SyncMode) -> Sample 
         Work::PingPong(waiting) => cross_core::ping_pong::<P>(waiting, Responder::AtOnce, size),
         Work::Call(waiting) => cross_core::ping_pong::<P>(waiting, Responder::ByTask, size),
         Work::Calls { .. } => calls::by_channels::<P>(size),
-        Work::Http(_) | Work::HttpShards | Work::WebSocket { .. } => {
+        Work::Http(_) | Work::HttpShards(_) | Work::WebSocket { .. } => {
             unreachable!("only some runtimes run hyper")
         }
         Work::Idle => P::run(Setup::Timers, |peer| tasks::idle(peer, size)),

@@ -6,6 +6,7 @@ use crate::calls::CALLERS;
 use crate::cross_core::WaitMode;
 use crate::files::Direction;
 use crate::http::Load;
+use crate::http::shards::Design;
 
 /// All rows, in the order of the report.
 pub(crate) const ROWS: &[Row] = &[
@@ -147,9 +148,15 @@ pub(crate) const ROWS: &[Row] = &[
     row("http-idle", Work::Http(Load::Idle), (5000, 20), "hyper: connections that wait after one request"),
     row(
         "http-shards",
-        Work::HttpShards,
+        Work::HttpShards(Design::Calls),
         (100_000, 640),
-        "hyper: reads of a store in two parts, on two threads, 64 connections",
+        "hyper: reads of a store in two parts, 64 connections: each of two threads owns a part",
+    ),
+    row(
+        "http-shards-mutex",
+        Work::HttpShards(Design::Mutexes),
+        (100_000, 640),
+        "the same, with a mutex per part",
     ),
     row(
         "websocket-echo",
@@ -245,7 +252,7 @@ pub(crate) enum Work {
     Accept,
     AcceptBurst,
     Http(Load),
-    HttpShards,
+    HttpShards(Design),
     WebSocket { read_buffer_bytes: Option<usize> },
     PingPong(WaitMode),
     Call(WaitMode),
@@ -320,7 +327,7 @@ impl Work {
             let has_channels = shards == 2 && matches!(name.as_str(), "ours-otherwise" | "glommio");
             return has_channels || matches!(name.as_str(), "ours" | "tokio" | "tokio-workers");
         }
-        if self == Self::HttpShards {
+        if let Self::HttpShards(_) = self {
             return matches!(subject.to_string().as_str(), "ours" | "tokio");
         }
         match subject {
@@ -353,7 +360,7 @@ impl Work {
                 "connection"
             }
             Self::Http(Load::Upload | Load::UploadToChild) => "MiB",
-            Self::Echo { .. } | Self::Http(_) | Self::HttpShards => "request",
+            Self::Echo { .. } | Self::Http(_) | Self::HttpShards(_) => "request",
             Self::WebSocket { .. } => "message",
             Self::PingPong(_) => "round trip",
             Self::Call(_) | Self::Calls { .. } => "call",
@@ -401,7 +408,7 @@ impl Work {
             Self::MemoryTasks
             | Self::MemoryConnections
             | Self::Http(_)
-            | Self::HttpShards
+            | Self::HttpShards(_)
             | Self::WebSocket { .. }
             | Self::Calls { .. } => "none",
             Self::Echo { .. } => "a bare loop on epoll",
@@ -453,7 +460,7 @@ impl Subject {
             #[cfg(feature = "peers")]
             Self::TokioUring => "tokio-uring 0.5",
             #[cfg(feature = "peers")]
-            Self::Tokio if work != Work::HttpShards => "tokio 1.54",
+            Self::Tokio if work != Work::HttpShards(Design::Mutexes) => "tokio 1.54",
             #[cfg(feature = "peers")]
             Self::Tokio | Self::TokioWorkers => "tokio 1.54, multi-threaded",
         }

@@ -1,12 +1,12 @@
 //! A store behind HTTP, on two threads. Each request reads the next key of its connection, and counts the read.
 //!
-//! On our runtime, each shard owns half of the keys, so half of the requests make a call. On tokio's multi-threaded
-//! runtime, each half has a mutex. The threads are not pinned, and share the cores with the client.
+//! The threads are not pinned, and share the cores with the client.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::net::{TcpListener, TcpStream};
+use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
@@ -22,6 +22,15 @@ use samestep_uring_rt::{DriverChoice, Runtime, Shard, Sharded, run_shards};
 
 use super::{Load, SHORT_REPLY};
 use crate::net::Client;
+
+/// How a request reaches the part that has its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Design {
+    /// Each thread owns a part, so half of the requests call the other thread. tokio has a runtime per thread.
+    Calls,
+    /// Each part has a mutex. tokio has its multi-threaded runtime.
+    Mutexes,
+}
 
 /// The keys of one shard, each with its value and the number of its reads.
 struct Part(HashMap<usize, (Bytes, u64)>);
@@ -42,88 +51,129 @@ impl Part {
     }
 }
 
-pub(crate) fn on_ours(requests: u64) -> Sample {
-    measure(requests, |streams| {
+pub(crate) fn on_ours(design: Design, requests: u64) -> Sample {
+    measure(requests, move |streams| {
         let builder = Runtime::builder().driver(DriverChoice::RingOrThreads);
-        let streams = Arc::new(Mutex::new(streams));
-        let reads = run_shards(SHARDS, &builder, move |shard| start_ours(shard, Arc::clone(&streams)));
-        reads.expect("the shards start")[0]
+        let (streams, locked) = (Arc::new(Mutex::new(streams)), locked_parts());
+        let reads = run_shards(SHARDS, &builder, move |shard| {
+            let streams = streams.lock().expect("no shard panics").drain(..CONNECTIONS / SHARDS).collect();
+            run_shard(shard, design, streams, Arc::clone(&locked))
+        });
+        reads.expect("the shards start").into_iter().sum()
     })
 }
 
-/// Shard 0 creates the store, and spreads the connections. It returns the number of reads.
-async fn start_ours(shard: Shard, streams: Arc<Mutex<Vec<TcpStream>>>) -> u64 {
-    if shard.number() > 0 {
-        return 0;
-    }
-    let caller = shard.caller();
-    let store = Sharded::start(&caller, |shard| async move { RefCell::new(Part::new(shard.number())) }).await;
-    let store = store.expect("the shards run");
-    let shards = Sharded::start(&caller, std::future::ready).await.expect("the shards run");
-    let parts = store.clone();
-    let serve = move |shard: std::rc::Rc<Shard>| {
-        let own: Vec<_> = streams.lock().expect("no shard panics").drain(..CONNECTIONS / SHARDS).collect();
-        let (world, store) = (shard.providers("/", 1).expect("the root is a directory"), parts.clone());
-        let spawn = |stream| {
-            let stream = PollStream::new(world.network().stream_from(stream).expect("it is a TCP socket"));
-            let (store, number) = (store.clone(), shard.number());
-            let local = store.local(&shard).expect("the store runs");
-            world.task().spawn("", async move {
-                let read = async |key: usize| match key % SHARDS {
-                    owner if owner == number => local.borrow_mut().read(key),
-                    owner => {
-                        let value =
-                            store.invoke_on(owner, move |part| async move { part.borrow_mut().read(key) });
-                        value.await.expect("the other shard answers")
-                    }
-                };
-                let keys = Cell::new(0);
-                let service = service_fn(|_| async {
-                    Ok::<_, Infallible>(reply(read(keys.replace(next(keys.get()))).await))
-                });
-                let _ended = http1::Builder::new().serve_connection(stream, service).await;
-            })
-        };
-        let connections: Vec<_> = own.into_iter().map(spawn).collect();
-        async move {
-            for connection in connections {
-                connection.await.expect("it does not panic");
+/// Returns the number of reads of the shard's part.
+async fn run_shard(shard: Shard, design: Design, streams: Vec<TcpStream>, locked: Arc<[Mutex<Part>]>) -> u64 {
+    let (world, number) = (shard.providers("/", 1).expect("the root is a directory"), shard.number());
+    let own = Rc::new(RefCell::new(Part::new(number)));
+    let parts = Sharded::join(&shard, Rc::clone(&own)).await.expect("the shards run");
+    let spawn = |stream| {
+        let stream = PollStream::new(world.network().stream_from(stream).expect("it is a TCP socket"));
+        let (own, parts, locked) = (Rc::clone(&own), parts.clone(), Arc::clone(&locked));
+        let read = async move |key: usize| match (design, key % SHARDS) {
+            (Design::Mutexes, owner) => locked[owner].lock().expect("no task panics").read(key),
+            (Design::Calls, owner) if owner == number => own.borrow_mut().read(key),
+            (Design::Calls, owner) => {
+                let value = parts.invoke_on(owner, move |part| async move { part.borrow_mut().read(key) });
+                value.await.expect("the other shard answers")
             }
-        }
+        };
+        world.task().spawn("", connection(stream, read))
     };
-    shards.invoke_on_all(serve).await.expect("the shards run");
-    let reads = store.map_reduce(|part| async move { part.borrow().reads() }, 0, |sum, reads| sum + reads);
-    reads.await.expect("the shards run")
+    for connection in streams.into_iter().map(spawn).collect::<Vec<_>>() {
+        connection.await.expect("it does not panic");
+    }
+    // The client closes its connections only after the last reply, so no read is still to come.
+    own.borrow().reads() + locked[number].lock().expect("no task panics").reads()
 }
 
 #[cfg(feature = "peers")]
-pub(crate) fn on_tokio(requests: u64) -> Sample {
+pub(crate) fn on_tokio(design: Design, requests: u64) -> Sample {
+    match design {
+        Design::Calls => measure(requests, calls_on_tokio),
+        Design::Mutexes => measure(requests, mutexes_on_tokio),
+    }
+}
+
+#[cfg(feature = "peers")]
+fn calls_on_tokio(mut streams: Vec<TcpStream>) -> u64 {
+    thread_local!(static OWN: RefCell<Part> = RefCell::new(Part(HashMap::new())));
+    let build = |_| tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtimes: Vec<_> = (0..SHARDS).map(build).collect::<Result<_, _>>().expect("the runtimes start");
+    let handles: Vec<_> = runtimes.iter().map(|runtime| runtime.handle().clone()).collect();
+    let start = |(number, runtime): (usize, tokio::runtime::Runtime)| {
+        let (streams, handles): (Vec<_>, _) =
+            (streams.drain(..CONNECTIONS / SHARDS).collect(), handles.clone());
+        thread::spawn(move || {
+            OWN.set(Part::new(number));
+            let spawn = |stream| {
+                let handles = handles.clone();
+                let read = async move |key: usize| match key % SHARDS {
+                    owner if owner == number => OWN.with_borrow_mut(|part| part.read(key)),
+                    owner => {
+                        let value =
+                            handles[owner].spawn(async move { OWN.with_borrow_mut(|part| part.read(key)) });
+                        value.await.expect("the other runtime answers")
+                    }
+                };
+                tokio::task::spawn_local(connection(tokio_stream(stream), read))
+            };
+            tokio::task::LocalSet::new().block_on(&runtime, async {
+                for connection in streams.into_iter().map(spawn).collect::<Vec<_>>() {
+                    connection.await.expect("it does not panic");
+                }
+            });
+            OWN.with_borrow(Part::reads)
+        })
+    };
+    let threads: Vec<_> = runtimes.into_iter().enumerate().map(start).collect();
+    threads.into_iter().map(|thread| thread.join().expect("it does not panic")).sum()
+}
+
+#[cfg(feature = "peers")]
+fn mutexes_on_tokio(streams: Vec<TcpStream>) -> u64 {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    measure(requests, |streams| {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(SHARDS).enable_all().build();
-        let store: Arc<[_]> = (0..SHARDS).map(|shard| Mutex::new(Part::new(shard))).collect();
-        let spawn = |stream: TcpStream| {
-            stream.set_nonblocking(true).expect("it is a socket");
-            let stream = tokio::net::TcpStream::from_std(stream).expect("the runtime has a reactor");
-            let (store, keys) = (Arc::clone(&store), AtomicUsize::new(0));
-            let service = service_fn(move |_| {
-                let key = keys.load(Ordering::Relaxed);
-                keys.store(next(key), Ordering::Relaxed);
-                let value = store[key % SHARDS].lock().expect("no task panics").read(key);
-                std::future::ready(Ok::<_, Infallible>(reply(value)))
-            });
-            tokio::spawn(
-                http1::Builder::new().serve_connection(hyper_util::rt::TokioIo::new(stream), service),
-            )
-        };
-        runtime.expect("the runtime starts").block_on(async {
-            for connection in streams.into_iter().map(spawn).collect::<Vec<_>>() {
-                let _ended = connection.await.expect("it does not panic");
-            }
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(SHARDS).enable_all().build();
+    let store = locked_parts();
+    let spawn = |stream| {
+        let (store, keys) = (Arc::clone(&store), AtomicUsize::new(0));
+        let service = service_fn(move |_| {
+            let key = keys.load(Ordering::Relaxed);
+            keys.store(next(key), Ordering::Relaxed);
+            let value = store[key % SHARDS].lock().expect("no task panics").read(key);
+            std::future::ready(Ok::<_, Infallible>(reply(value)))
         });
-        store.iter().map(|part| part.lock().expect("no task panics").reads()).sum()
-    })
+        tokio::spawn(http1::Builder::new().serve_connection(tokio_stream(stream), service))
+    };
+    runtime.expect("the runtime starts").block_on(async {
+        for connection in streams.into_iter().map(spawn).collect::<Vec<_>>() {
+            let _ended = connection.await.expect("it does not panic");
+        }
+    });
+    store.iter().map(|part| part.lock().expect("no task panics").reads()).sum()
+}
+
+#[cfg(feature = "peers")]
+fn tokio_stream(stream: TcpStream) -> hyper_util::rt::TokioIo<tokio::net::TcpStream> {
+    stream.set_nonblocking(true).expect("it is a socket");
+    hyper_util::rt::TokioIo::new(tokio::net::TcpStream::from_std(stream).expect("the runtime has a reactor"))
+}
+
+fn locked_parts() -> Arc<[Mutex<Part>]> {
+    (0..SHARDS).map(|shard| Mutex::new(Part::new(shard))).collect()
+}
+
+/// Answers each request with the value of the connection's next key.
+async fn connection(
+    stream: impl hyper::rt::Read + hyper::rt::Write + Unpin,
+    read: impl AsyncFn(usize) -> Bytes,
+) {
+    let keys = Cell::new(0);
+    let service =
+        service_fn(|_| async { Ok::<_, Infallible>(reply(read(keys.replace(next(keys.get()))).await)) });
+    let _ended = http1::Builder::new().serve_connection(stream, service).await;
 }
 
 /// Runs `serve` on the connections of a client until they end. It returns the number of reads.
