@@ -18,6 +18,14 @@ pub trait TaskProvider: Clone + 'static {
 
     /// Yields, so that other ready tasks run first.
     fn yield_now(&self) -> impl Future<Output = ()> + use<Self>;
+
+    /// Like [`Self::yield_now`], but the runtime also collects the I/O events that have arrived, without waiting for
+    /// more. The tasks that these events wake run first, too. Call this before you close a batch of requests.
+    ///
+    /// This is a hint for speed. The default only yields.
+    fn yield_to_io(&self) -> impl Future<Output = ()> + use<Self> {
+        self.yield_now()
+    }
 }
 
 /// Handle to a task. Awaiting it returns the task's output. Dropping it detaches the task, which keeps running.

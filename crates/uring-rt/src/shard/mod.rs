@@ -100,6 +100,8 @@ pub(crate) struct ShardCore {
     /// Number of operations that may still be done [at once](Self::may_act_at_once) before the next turn of the loop.
     at_once_left: Cell<u32>,
     fired: RefCell<Vec<Option<Waker>>>,
+    /// The tasks to wake at the end of the next turn.
+    after_io: RefCell<Vec<Waker>>,
     effects: RefCell<Vec<Effect>>,
     this: Weak<ShardCore>,
 }
@@ -185,6 +187,7 @@ impl ShardCore {
             is_turning: Cell::new(false),
             at_once_left: Cell::new(0),
             fired: RefCell::default(),
+            after_io: RefCell::default(),
             effects: RefCell::default(),
             this: Weak::clone(this),
         }))
@@ -346,7 +349,8 @@ impl ShardCore {
         self.devices.start_due(&self.driver);
         let mut wait = Wait::No;
         let mut idle_since_ns = None;
-        if self.queues.is_empty() && !self.driver.borrow().is_polling() {
+        let has_yielders = !self.after_io.borrow().is_empty();
+        if self.queues.is_empty() && !has_yielders && !self.driver.borrow().is_polling() {
             // Pending submissions are submitted before the shard spins.
             let may_spin = self.spin.is_wanted();
             if may_spin && !self.driver.borrow().has_work() {
@@ -396,7 +400,15 @@ impl ShardCore {
         if let Some(since_ns) = idle_since_ns {
             self.spin.note(self.now_ns().saturating_sub(since_ns));
         }
+        if has_yielders {
+            self.after_io.take().into_iter().for_each(contain::wake);
+        }
         self.at_once_left.set(if self.driver.borrow().may_be_bypassed() { AT_ONCE_MAX } else { 0 });
+    }
+
+    /// Wakes `waker` after the events of the next turn. A shard that is shut down has no further turn.
+    pub(crate) fn wake_after_io(&self, waker: Waker) {
+        if self.is_closed.get() { waker.wake() } else { self.after_io.borrow_mut().push(waker) }
     }
 
     /// Whether the running task may read cached bytes of a file by a plain call. After `AT_ONCE_MAX` such reads per
@@ -696,6 +708,7 @@ impl ShardCore {
                 task.end(JoinError::Cancelled);
             }
         }
+        self.after_io.take().into_iter().for_each(contain::wake);
         self.locals.clear();
         self.controllers.clear();
         drop(self.queues.take_all());

@@ -304,6 +304,16 @@ impl TaskProvider for UringTasks {
             Poll::Pending
         })
     }
+
+    /// Yields until the next turn of the event loop, which does not sleep.
+    fn yield_to_io(&self) -> impl Future<Output = ()> + use<> {
+        let mut core = Some(Rc::clone(&self.0));
+        poll_fn(move |cx| {
+            let Some(core) = core.take() else { return Poll::Ready(()) };
+            core.wake_after_io(cx.waker().clone());
+            Poll::Pending
+        })
+    }
 }
 
 impl fmt::Debug for UringTasks {

@@ -31,3 +31,4 @@ mod streams;
 mod unix;
 mod waiting;
 mod wakers;
+mod yields;
