@@ -9,7 +9,7 @@ use crate::store::{Command, Reply};
 
 /// The source of the next reply.
 enum Source {
-    Shard(usize),
+    Shard { shard: usize, is_resp3: bool },
     Encoded(&'static str),
 }
 
@@ -23,18 +23,18 @@ pub async fn serve(
     execute: impl AsyncFn(usize, Vec<Command>) -> Result<Vec<Reply>, Error>,
 ) -> Result<(), Error> {
     let (mut received, mut input, mut output) = (Vec::with_capacity(CHUNK_BYTES), Vec::new(), Vec::new());
-    let mut sources = Vec::new();
+    let (mut sources, mut is_resp3) = (Vec::new(), false);
     let mut batches: Vec<Vec<Command>> = (0..shard_count).map(|_| Vec::new()).collect();
     let mut replies: Vec<_> = (0..shard_count).map(|_| Vec::new().into_iter()).collect();
     while receive(&stream, &mut received).await? {
         input.extend_from_slice(&received);
         let mut rest = &input[..];
         let stop = loop {
-            sources.push(match resp::parse(&mut rest) {
+            sources.push(match resp::parse(&mut rest, &mut is_resp3) {
                 Ok(Request::Command(command)) => {
                     let shard = crc32fast::hash(command.key()) as usize % shard_count;
                     batches[shard].push(command);
-                    Source::Shard(shard)
+                    Source::Shard { shard, is_resp3 }
                 }
                 Ok(Request::Answered(reply)) => Source::Encoded(reply),
                 Err(stop) => break stop,
@@ -50,7 +50,9 @@ pub async fn serve(
 
         for source in sources.drain(..) {
             match source {
-                Source::Shard(n) => resp::encode(&replies[n].next().expect("one per command"), &mut output),
+                Source::Shard { shard, is_resp3 } => {
+                    resp::encode(&replies[shard].next().expect("one per command"), is_resp3, &mut output);
+                }
                 Source::Encoded(reply) => output.extend(reply.bytes()),
             }
             // Short requests can ask for many large values.
@@ -58,15 +60,14 @@ pub async fn serve(
                 send(&stream, &mut output).await?;
             }
         }
+        send(&stream, &mut output).await?;
         if let NoRequest::Refused(error) = stop {
-            output.extend(error.bytes());
-            send(&stream, &mut output).await?;
+            stream.write_all(error).await.0?;
             // A close with unread input would reset the connection, and the client might not get the error.
             stream.shutdown().await?;
             while receive(&stream, &mut received).await? {}
             break;
         }
-        send(&stream, &mut output).await?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The part of RESP 2, the protocol of Redis, that this server speaks.
+//! The part of RESP, the protocol of Redis, that this server speaks.
 
 use std::io::Write;
 
@@ -22,8 +22,8 @@ pub enum NoRequest {
     Refused(&'static str),
 }
 
-/// Takes the request at the start of `input`, an array of bulk strings.
-pub fn parse(input: &mut &[u8]) -> Result<Request, NoRequest> {
+/// Takes the request at the start of `input`, an array of bulk strings. `HELLO 3` sets `is_resp3`.
+pub fn parse(input: &mut &[u8], is_resp3: &mut bool) -> Result<Request, NoRequest> {
     let (count, mut end) = parse_header(input, 0, b'*')?;
     if count > WORDS_MAX {
         return Err(TOO_LARGE);
@@ -45,6 +45,10 @@ pub fn parse(input: &mut &[u8]) -> Result<Request, NoRequest> {
         [_, key, value] if is("SET") => Request::Command(Command::new(SET, key, value)),
         [_, key] if is("DEL") => Request::Command(Command::new(DELETE, key, b"")),
         [_] if is("PING") => Request::Answered("+PONG\r\n"),
+        [_, b"3"] if is("HELLO") => {
+            *is_resp3 = true;
+            Request::Answered("%1\r\n$5\r\nproto\r\n:3\r\n")
+        }
         // Otherwise, the commands of the transaction would run one by one.
         [_] if is("MULTI") => return Err(NoRequest::Refused(NO_TRANSACTIONS)),
         _ => Request::Answered(UNKNOWN_COMMAND),
@@ -52,10 +56,11 @@ pub fn parse(input: &mut &[u8]) -> Result<Request, NoRequest> {
 }
 
 /// Appends the encoding of `reply` to `output`.
-pub fn encode(reply: &Reply, output: &mut Vec<u8>) {
+pub fn encode(reply: &Reply, is_resp3: bool, output: &mut Vec<u8>) {
     match reply {
         Reply::Done => output.extend(b"+OK\r\n"),
         Reply::Deleted(existed) => output.extend(if *existed { b":1\r\n" } else { b":0\r\n" }),
+        Reply::Value(None) if is_resp3 => output.extend(b"_\r\n"),
         Reply::Value(None) => output.extend(b"$-1\r\n"),
         Reply::Value(Some(value)) => {
             write!(output, "${}\r\n", value.len()).expect("a vector accepts all bytes");

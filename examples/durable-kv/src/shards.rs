@@ -1,33 +1,29 @@
 //! Runs one store on each shard of uring-rt, and distributes the clients among the shards.
 
 use std::net::SocketAddr;
-use std::num::NonZeroUsize;
-use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures_util::future::{Either, select};
+use futures_util::future::{FutureExt, select};
 use samestep_durable_kv::store::Store;
 use samestep_durable_kv::{Error, connection};
 use samestep_provider_traits::{
     NetworkProvider, Providers, TaskProvider, TcpListener, TcpStream, TimeProvider,
 };
-use samestep_uring_rt::{
-    CallError, DriverChoice, Runtime, Shard, Sharded, UringListener, UringProviders, run_shards,
-};
+use samestep_uring_rt::{CallError, DriverChoice, Runtime, Shard, Sharded, UringProviders, run_shards};
 
 /// Serves GET, SET, DEL and PING to Redis clients. Each confirmed write is durable, so any signal may end the server.
 #[derive(Clone, Debug, clap::Parser)]
 pub(crate) struct Options {
     /// Existing directory for the logs
-    dir: PathBuf,
+    dir: std::path::PathBuf,
     /// Address to listen on; port 0 picks a free port
     #[arg(long, default_value = "127.0.0.1:6380")]
     listen: SocketAddr,
     /// Number of shards, each with a thread and a log; a directory keeps the number of its first start
     #[arg(long, default_value = "1")]
-    shards: NonZeroUsize,
+    shards: std::num::NonZeroUsize,
     /// Size of each file of a log, and the least garbage that starts a compaction
     #[arg(long, default_value_t = 16 << 20)]
     segment_bytes: u64,
@@ -62,14 +58,12 @@ async fn run_shard(shard: Shard, options: Options) -> Result<(), Error> {
         println!("listening on {}", listener.local_addr()?);
         drop(part.world.task().spawn("accept", accept(listener, Rc::clone(&part), parts)));
     }
-    match select(pin!(part.store.maintain()), pin!(shard.ended_shard())).await {
-        Either::Left((failed, _)) => failed,
-        Either::Right(_) => Ok(()),
-    }
+    let other_shard_ends = shard.ended_shard().map(|_| Ok(()));
+    select(pin!(part.store.maintain()), pin!(other_shard_ends)).await.factor_first().0
 }
 
 /// Moves each new connection to the next shard.
-async fn accept(listener: UringListener, own: Rc<Part>, parts: Sharded<Part>) {
+async fn accept(listener: impl TcpListener, own: Rc<Part>, parts: Sharded<Part>) {
     for target in (0..own.shard.count()).cycle() {
         let Ok((stream, _)) = listener.accept().await else {
             // For example, the process has no free descriptor until a client leaves.

@@ -4,7 +4,6 @@
 //! ahead of the disk, and **each reply waits until all writes that the map had are durable**. That includes reads.
 
 use std::cell::{Cell, RefCell};
-use std::path::Path;
 
 use bytes::Bytes;
 use indexmap::IndexMap;
@@ -66,7 +65,7 @@ impl<P: Providers> Store<P> {
     /// Opens or creates the log of shard `number` of `count`, and replays it.
     pub async fn open(world: &P, number: usize, count: usize, segment_bytes: u64) -> Result<Self, Error> {
         // With another number of shards, most keys would belong to a shard that does not have them.
-        for entry in world.storage().list(Path::new("")).await? {
+        for entry in world.storage().list("".as_ref()).await? {
             let name = entry.name.to_string_lossy();
             if name.starts_with("shard-") && !name.ends_with(&format!("-of-{count}")) {
                 return Err(format!("the directory has {name:?}, so --shards cannot be {count}").into());
@@ -106,8 +105,7 @@ impl<P: Providers> Store<P> {
 
         // Each record requires its index. So if one append fails, no later one can confirm a map that has its write.
         let writes = commands.iter().filter(|command| command.kind != GET);
-        let record = |(write, index): (_, u64)| record_of(write).with_index(Index::new(index));
-        let records: Vec<_> = writes.zip(first..).map(record).collect();
+        let records: Vec<_> = writes.zip(first..).map(|(write, index)| record_of(write, index)).collect();
         if !records.is_empty() {
             let appended = self.wal.append_batch(&records).await;
             let appended = appended.inspect_err(|_| self.needs_maintenance.notify_one());
@@ -175,8 +173,8 @@ impl<P: Providers> Store<P> {
     }
 }
 
-fn record_of(write: &Command) -> NewRecord<'_> {
-    NewRecord::new(&write.bytes).with_slot(write.kind).with_aux(write.key_len as u64)
+fn record_of(Command { kind, key_len, bytes }: &Command, index: u64) -> NewRecord<'_> {
+    NewRecord::new(bytes).with_slot(*kind).with_aux(*key_len as u64).with_index(Index::new(index))
 }
 
 /// The size of a record in the log, with its header.

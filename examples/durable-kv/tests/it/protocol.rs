@@ -1,8 +1,12 @@
 //! The parser, on requests that are cut, changed or too large.
 
-use samestep_durable_kv::resp::{NoRequest, Request, parse};
+use samestep_durable_kv::resp::{NoRequest, Request};
 
 use crate::request;
+
+fn parse(input: &mut &[u8]) -> Result<Request, NoRequest> {
+    samestep_durable_kv::resp::parse(input, &mut false)
+}
 
 #[test]
 fn each_prefix_of_a_request_is_incomplete() {
