@@ -99,7 +99,13 @@ impl<S: StorageProvider> AsyncWal<S> {
         dir: impl AsRef<Path>,
         options: Options,
     ) -> Result<(Self, RecoveryReport), OpenError> {
-        let mut disk = ProviderDisk::new(storage, dir.as_ref().to_path_buf());
+        Self::open_on(ProviderDisk::new(storage, dir.as_ref().to_path_buf()), options).await
+    }
+
+    async fn open_on(
+        mut disk: ProviderDisk<S>,
+        options: Options,
+    ) -> Result<(Self, RecoveryReport), OpenError> {
         disk.enter().await?;
         let mut opening = Opening::new(options)?;
         while let Some(op) = opening.poll_op() {

@@ -11,8 +11,9 @@ use samestep_provider_traits::{File, IoBufMut, OpenOptions, StorageProvider};
 use crate::disk::links::LinkCheck;
 use crate::disk::owner::OwnerProcess;
 use crate::error::Failure;
+use crate::format::to_usize;
 use crate::id::SegmentId;
-use crate::op::{DiskError, FileName, Op};
+use crate::op::{DiskError, FileName, Op, ZERO_WRITE_BYTES};
 
 /// One directory of a provider's storage.
 pub(crate) struct ProviderDisk<S: StorageProvider> {
@@ -25,6 +26,8 @@ pub(crate) struct ProviderDisk<S: StorageProvider> {
     is_read_only: bool,
     /// The log may be created, so the directory may be empty.
     may_create: bool,
+    /// Maximum size of one write of zeros.
+    zero_write_bytes: u64,
 }
 
 impl<S: StorageProvider> ProviderDisk<S> {
@@ -41,12 +44,18 @@ impl<S: StorageProvider> ProviderDisk<S> {
             owner,
             is_read_only,
             may_create: false,
+            zero_write_bytes: ZEROS_BYTES,
         }
     }
 
     /// Makes the directory read-only: syncs and the lock then succeed without any effect.
     pub(crate) fn read_only(self) -> Self {
         Self { is_read_only: true, ..self }
+    }
+
+    /// Writes zeros in parts of [`ZERO_WRITE_BYTES`], which makes later writes and syncs faster.
+    pub(crate) fn with_small_zero_writes(self) -> Self {
+        Self { zero_write_bytes: ZERO_WRITE_BYTES, ..self }
     }
 
     /// Another handle to the same directory, without open files and without the lock.
@@ -166,7 +175,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
             Op::WriteZeros { file, len, may_be_hole: true } => {
                 self.file(*file)?.set_len(*len).await.map(|()| 0)
             }
-            Op::WriteZeros { file, len, may_be_hole: false } => self.write_zeros(*file, *len).await,
+            Op::WriteZeros { file, len, may_be_hole: false } => self.write_zeros(*file, 0, *len).await,
             Op::SyncData { file } => {
                 let (handle, links) = self.files.get(file).ok_or_else(|| not_open(*file))?;
                 handle.sync_data().await?;
@@ -242,18 +251,33 @@ impl<S: StorageProvider> ProviderDisk<S> {
     }
 
     /// Writes real zeros instead of allocating space: only then do later writes change no metadata.
-    async fn write_zeros(&self, file: FileName, len: u64) -> io::Result<u64> {
-        let handle = self.file(file)?;
-        let mut zeros = vec![0; usize::try_from(len.min(ZEROS_BYTES)).map_err(io::Error::other)?];
-        let mut offset = 0;
-        while offset < len {
-            zeros.truncate(usize::try_from(len - offset).unwrap_or(usize::MAX));
-            let outcome;
-            (outcome, zeros) = handle.write_all_at(zeros, offset).await;
-            outcome?;
-            offset += zeros.len() as u64;
+    ///
+    /// The parts of [`ZEROS_BYTES`] are in flight together. A ring then passes them to its worker at once.
+    pub(crate) async fn write_zeros(&self, file: FileName, start: u64, len: u64) -> io::Result<u64> {
+        let (handle, end, part_bytes) = (self.file(file)?, start + len, self.zero_write_bytes);
+        let write = |offset: u64| {
+            Box::pin(handle.write_all_at(vec![0; to_usize(part_bytes.min(end - offset))], offset))
+        };
+        let mut parts = (start..end).step_by(to_usize(part_bytes)).peekable();
+        let mut result = Ok(len);
+        while result.is_ok() && parts.peek().is_some() {
+            let mut writes: Vec<_> =
+                parts.by_ref().take(to_usize(ZEROS_BYTES / part_bytes)).map(write).collect();
+            // Even after an error, no write may still be in flight on return.
+            poll_fn(|cx| {
+                writes.retain_mut(|write| {
+                    let polled = write.as_mut().poll(cx);
+                    let is_pending = polled.is_pending();
+                    if let Poll::Ready((Err(error), _)) = polled {
+                        result = Err(error);
+                    }
+                    is_pending
+                });
+                if writes.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+            })
+            .await;
         }
-        Ok(len)
+        result
     }
 
     fn insert(&mut self, file: FileName, handle: S::File) {
@@ -274,5 +298,5 @@ fn not_open(file: FileName) -> io::Error {
     io::Error::other(format!("{file} is not open"))
 }
 
-/// Maximum size of one write of zeros.
+/// Maximum number of zeros in flight.
 const ZEROS_BYTES: u64 = 1 << 20;

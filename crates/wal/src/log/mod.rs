@@ -13,7 +13,7 @@ use crate::error::{Failure, RestartError};
 use crate::format::frame::FRAME_HEADER_BYTES;
 use crate::format::{ALIGN, BLOCK_END, Meta, NUMBER_LIMIT, to_u64};
 use crate::id::{LogId, Lsn, SegmentId};
-use crate::op::{DiskError, FileName, Op};
+use crate::op::{DiskError, FileName, Op, ZERO_WRITE_BYTES};
 use crate::options::{CommitPolicy, Options};
 use crate::read::segment_index::{SnapshotMark, StateRecord};
 use crate::read::span::Sealed;
@@ -73,6 +73,8 @@ pub struct Log {
     commits: CommitRequests,
     rotator: Rotator,
     spare: Spare,
+    /// Maximum size of one operation that fills the spare.
+    zero_write_bytes: u64,
     pending_ops: PendingOps,
     in_flight: Option<InFlight>,
     health: Health,
@@ -107,6 +109,7 @@ impl Log {
             commits: CommitRequests::default(),
             rotator: Rotator::new(start.requested, start.in_place),
             spare: Spare::default(),
+            zero_write_bytes: ZERO_WRITE_BYTES,
             pending_ops,
             in_flight: None,
             health: Health::Usable,

@@ -110,15 +110,17 @@ fn closing_ends_the_calls_of_all_handles_and_unlocks_the_log() {
 fn the_files_equal_those_of_an_async_log() {
     let files = |is_local: bool| {
         MemoryWorld::new(1).block_on(|world| async move {
-            let (storage, options) = (world.storage().clone(), small().force_rotate_every(2));
+            // Each segment is preallocated in several slices, and the last write of zeros is short.
+            let (storage, options) = (world.storage().clone(), small().segment_bytes((2 << 20) + 4000));
+            let record = vec![7; 700_000];
             let state = StateRecord { index: FIRST, aux: 3, payload: b"vote".to_vec() };
             macro_rules! change {
                 ($wal:ident, $state:expr) => {{
-                    for _ in 0..5 {
-                        $wal.append(b"record").await.unwrap();
+                    for _ in 0..7 {
+                        $wal.append(&record).await.unwrap();
                     }
                     $wal.put_state(1, $state).await.unwrap();
-                    $wal.truncate_suffix(Index::new(4)).await.unwrap();
+                    $wal.truncate_suffix(Index::new(7)).await.unwrap();
                     $wal.prune_through(Index::new(2)).await.unwrap();
                     $wal.close().await.unwrap();
                 }};
@@ -134,13 +136,21 @@ fn the_files_equal_those_of_an_async_log() {
             for file in storage.list("log".as_ref()).await.unwrap() {
                 let path = Path::new("log").join(&file.name);
                 let opened = storage.open(&path, OpenOptions::read_only()).await.unwrap();
-                let (read, bytes) = opened.read_at(vec![0; 1 << 20], 0).await;
+                let (read, bytes) = opened.read_at(vec![0; 4 << 20], 0).await;
                 files.push((file.name, read.unwrap(), bytes));
             }
             files
         })
     };
     assert!(files(true) == files(false));
+}
+
+#[test]
+fn a_segment_that_cannot_be_filled_with_zeros_is_refused() {
+    let world = MemoryWorld::new(1);
+    world.disk().set_capacity(100 << 10);
+    let opened = world.block_on(async |world| open(&world, small().segment_bytes(1 << 20)).await);
+    assert!(matches!(opened, Err(OpenError::NoSpace(_))), "{opened:?}");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use samestep_sim::{
     DiskOperation, NodeId, SimProviders, SimStorageProvider, SimWorld, StorageConfiguration, Traced,
     WorldConfig,
 };
-use samestep_wal::{AsyncWal, Error, Index, LocalWal, LogId, Options};
+use samestep_wal::{AppendError, AsyncWal, Error, Index, LocalWal, LogId, Options};
 
 use super::run;
 use crate::{add_node, seed_count};
@@ -36,7 +36,7 @@ fn the_log_matches_its_model() {
 fn fifty_concurrent_appends_share_one_sync() {
     for seed in 0..20 {
         let node = Node::new(seed, options());
-        let mut indices: Vec<_> = node.append_from_tasks(50, 1).into_iter().map(Result::unwrap).collect();
+        let mut indices: Vec<_> = node.append_from_tasks(50).into_iter().map(Result::unwrap).collect();
         indices.sort();
         assert_eq!(indices, (1..=50).map(Index::new).collect::<Vec<_>>());
         assert_eq!(node.syncs(), 1, "seed {seed}");
@@ -44,10 +44,24 @@ fn fifty_concurrent_appends_share_one_sync() {
 }
 
 #[test]
-fn callers_in_a_loop_stay_in_one_group() {
+fn the_callers_of_a_sync_join_the_next_group() {
     let node = Node::new(1, options());
-    node.append_from_tasks(20, 5);
-    assert_eq!(node.syncs(), 5);
+    node.block_on(|world, wal| async move {
+        // These two would take turns, if a group closed as soon as the disk is idle.
+        let spawn = |delay| {
+            let (wal, time) = (wal.clone(), world.time().clone());
+            world.task().spawn("caller", async move {
+                time.sleep(Duration::from_micros(delay)).await;
+                for _ in 0..5 {
+                    wal.append(b"record").await.unwrap();
+                }
+            })
+        };
+        for caller in [0, 900].map(spawn) {
+            caller.await.unwrap();
+        }
+    });
+    assert_eq!(node.syncs(), 6);
 }
 
 #[test]
@@ -71,7 +85,7 @@ fn a_failed_sync_fails_each_waiter_and_poisons_the_log() {
     let node = Node::new(1, options().buffer_bytes(500));
     let failing = StorageConfiguration { sync_failure_probability: 1.0, ..StorageConfiguration::default() };
     node.world.configure_storage(node.id, &failing);
-    let outcomes = node.append_from_tasks(50, 1);
+    let outcomes = node.append_from_tasks(50);
     assert!(outcomes.iter().all(|outcome| outcome.as_ref().is_err_and(Error::is_poisoned)), "{outcomes:?}");
     node.world.configure_storage(node.id, &StorageConfiguration::default());
     node.block_on(|_, wal| async move {
@@ -79,6 +93,27 @@ fn a_failed_sync_fails_each_waiter_and_poisons_the_log() {
         assert!(wal.follow(Index::new(1)).next_entry().await.unwrap_err().is_poisoned());
         assert!(wal.indices().is_empty());
     });
+}
+
+#[test]
+fn an_append_waits_for_a_running_truncation_or_close() {
+    // Each truncation starts a new segment.
+    for micros in (0..12_000).step_by(500) {
+        Node::new(1, options().force_rotate_every(1)).block_on(move |world, wal| async move {
+            let first = wal.append(b"truncated").await.unwrap();
+            wal.append(b"truncated").await.unwrap();
+            let mut truncation = pin!(wal.truncate_suffix(first));
+            poll_once(truncation.as_mut()).await;
+            world.time().sleep(Duration::from_micros(4 * micros)).await;
+            assert_eq!(wal.append(b"kept").await.unwrap(), first);
+
+            let mut close = pin!(wal.clone().close());
+            poll_once(close.as_mut()).await;
+            world.time().sleep(Duration::from_micros(micros)).await;
+            assert!(matches!(wal.append(b"late").await, Err(Error::Append(AppendError::Closed))));
+            assert_eq!(wal.indices(), first..Index::new(2));
+        });
+    }
 }
 
 /// The append asks for a new segment and is dropped, so no group writes the old segment's sidecar.
@@ -154,14 +189,8 @@ impl Node {
         self.world.block_on(&mut self.world.spawn(Some(self.id), "test", program)).unwrap().unwrap()
     }
 
-    /// Returns the outcome of each task's last append.
-    fn append_from_tasks(&self, tasks: usize, appends: usize) -> Vec<Result<Index, Error>> {
-        let append = move |wal: SimWal| async move {
-            for _ in 1..appends {
-                wal.append(b"record").await?;
-            }
-            wal.append(b"record").await
-        };
+    fn append_from_tasks(&self, tasks: usize) -> Vec<Result<Index, Error>> {
+        let append = |wal: SimWal| async move { wal.append(b"record").await };
         let spawn = |_| self.world.spawn(Some(self.id), "caller", append(self.wal.clone()));
         let mut tasks: Vec<_> = (0..tasks).map(spawn).collect();
         tasks.iter_mut().map(|task| self.world.block_on(task).unwrap().unwrap()).collect()

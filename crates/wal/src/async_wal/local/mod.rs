@@ -13,6 +13,7 @@ use samestep_replay_traits::Index;
 
 use crate::async_wal::AsyncWal;
 use crate::async_wal::reads::read_entries;
+use crate::disk::provider::ProviderDisk;
 use crate::error::{AppendError, Error, OpenError, PruneError, ReadError, SyncError, TruncateError};
 use crate::log::range::Entries;
 use crate::options::{CommitPolicy, Options};
@@ -122,7 +123,9 @@ impl<S: StorageProvider> LocalWal<S> {
         if !options.commit.is_durable_on_return() {
             options.commit = CommitPolicy::StrictSync;
         }
-        let (AsyncWal { log, disk, .. }, report) = AsyncWal::open(storage, dir, options).await?;
+        let disk = ProviderDisk::new(storage, dir.as_ref().to_path_buf()).with_small_zero_writes();
+        let (AsyncWal { mut log, disk, .. }, report) = AsyncWal::open_on(disk, options).await?;
+        log.preallocate_whole_slices();
         let shared = Rc::new(Shared::new(log, disk));
         drop(tasks.spawn("samestep-wal", task::run(&shared, tasks.clone())));
         Ok((Self { shared }, report))

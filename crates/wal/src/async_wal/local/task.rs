@@ -11,6 +11,7 @@ use super::shared::Shared;
 use super::state::{Exclusive, Job, State};
 use crate::disk::provider::ProviderDisk;
 use crate::error::{Failure, TruncateError};
+use crate::format::to_u64;
 use crate::log::Log;
 use crate::op::Op;
 
@@ -101,11 +102,12 @@ impl<S: StorageProvider> Worker<'_, S> {
         }
     }
 
-    /// Lets the other tasks run, for as long as they add to the group. The callers of the last sync are among them.
+    /// Lets the other tasks run, for as long as they add to the group. Among them are the callers of the last sync,
+    /// and the handlers of all requests that have arrived.
     async fn gather(&self, tasks: &impl TaskProvider) {
         let mut len = self.shared.state().open_group_len();
         for _ in 0..YIELDS_MAX {
-            tasks.yield_now().await;
+            tasks.yield_to_io().await;
             let before = len;
             len = self.shared.update(|state| {
                 state.stage_waiting();
@@ -167,7 +169,13 @@ impl<S: StorageProvider> Worker<'_, S> {
     }
 
     async fn perform(&mut self, op: Op) -> Result<(), Failure> {
-        let (op, outcome) = self.disk.perform(op).await;
+        let (op, outcome) = match op {
+            Op::WriteAt { file, offset, ref buf } if self.shared.state().log.is_preallocating() => {
+                let outcome = self.disk.write_zeros(file, offset, to_u64(buf.len())).await;
+                (op, outcome)
+            }
+            op => self.disk.perform(op).await,
+        };
         self.shared.update(|state| state.handle_completion(op, outcome))
     }
 }

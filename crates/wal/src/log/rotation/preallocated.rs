@@ -12,7 +12,7 @@ use std::io;
 use crate::format::to_usize;
 use crate::id::SegmentId;
 use crate::log::Log;
-use crate::op::{FileName, Op, ZERO_WRITE_BYTES};
+use crate::op::{FileName, Op};
 
 /// The state of the preallocated file for the segment after the newest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,6 +45,8 @@ pub(in crate::log) struct Filling {
     filled: u64,
     /// Number of zeros at which the present slice ends.
     slice_end: u64,
+    /// Maximum size of one write after the first slice.
+    write_bytes_max: u64,
     step: Step,
     is_in_flight: bool,
 }
@@ -106,6 +108,16 @@ impl Log {
         is_filling && self.rotator.is_requested() && self.health.is_usable()
     }
 
+    /// Makes each slice one operation, for a driver that splits it into small writes itself.
+    pub(crate) fn preallocate_whole_slices(&mut self) {
+        self.zero_write_bytes = SLICE_BYTES;
+    }
+
+    /// Whether the operation in flight concerns the spare. If it is a write, it has only zeros.
+    pub(crate) fn is_preallocating(&self) -> bool {
+        matches!(self.spare, Spare::Filling(Filling { is_in_flight: true, .. }))
+    }
+
     /// Returns the next operation on the spare, if the log performs these itself and a slice is due. The slices are
     /// spread over the appends that fill the newest segment from 50 to 90 %.
     pub(in crate::log) fn next_inline_spare_op(&mut self) -> Option<Op> {
@@ -139,7 +151,7 @@ impl Log {
     fn next_spare_op(&mut self) -> Op {
         let mut filling = match self.spare {
             Spare::Filling(filling) => filling,
-            _ => Filling::new(self.active.id.next(), self.options.segment_bytes),
+            _ => Filling::new(self.active.id.next(), self.options.segment_bytes, self.zero_write_bytes),
         };
         if filling.is_between_slices() {
             filling.slice_end = filling.capacity.min(filling.filled + self.slice_bytes());
@@ -177,8 +189,16 @@ impl Spare {
 }
 
 impl Filling {
-    fn new(id: SegmentId, capacity: u64) -> Self {
-        Self { id, capacity, filled: 0, slice_end: 0, step: Step::Create, is_in_flight: false }
+    fn new(id: SegmentId, capacity: u64, write_bytes_max: u64) -> Self {
+        Self {
+            id,
+            capacity,
+            filled: 0,
+            slice_end: 0,
+            write_bytes_max,
+            step: Step::Create,
+            is_in_flight: false,
+        }
     }
 
     fn is_between_slices(self) -> bool {
@@ -204,7 +224,7 @@ impl Filling {
 
     /// Size of the next write. [`Op::WriteZeros`] has no offset, so it can fill only the first slice.
     fn write_bytes(self) -> u64 {
-        if self.filled == 0 { self.slice_end } else { ZERO_WRITE_BYTES.min(self.slice_end - self.filled) }
+        if self.filled == 0 { self.slice_end } else { self.write_bytes_max.min(self.slice_end - self.filled) }
     }
 
     fn complete(mut self, outcome: &io::Result<u64>) -> Spare {
