@@ -16,6 +16,9 @@
 //!
 //! Sockets, files and timers come from [`UringProviders`], through the traits of `samestep-provider-traits`.
 //!
+// The first definition of a link applies, so this replaces the README's link to a directory.
+//! [durable-kv]: Sharded::join
+//!
 //! # Overview
 //!
 #![doc = include_str!("../README.md")]

@@ -15,6 +15,7 @@
 //! [durability-page]: guide::durability
 //! [raft-page]: guide::raft
 //! [wal-format-page]: guide::format
+//! [durable-kv]: LocalWal
 //!
 #![doc = include_str!("../README.md")]
 #![deny(unsafe_code)]

@@ -75,6 +75,7 @@ use state::{Change, Exclusive, Request};
 ///
 /// Any future may be dropped, or kept and never polled again. Its change then happens wholly or not at all, and no
 /// other call is affected. So after a timeout, the record may still become durable, and a retry may append it twice.
+/// To prevent that, put a request id into the record, or give it a required index with [`NewRecord::with_index`].
 ///
 /// # Memory
 ///
