@@ -36,7 +36,7 @@ pub(crate) fn run(work: Work, size: u64, dir: &Path) -> Result<Sample> {
         Work::MemoryTasks
         | Work::MemoryConnections
         | Work::Http(_)
-        | Work::HttpShards
+        | Work::HttpShards(_)
         | Work::Calls { .. }
         | Work::WebSocket { .. } => {
             return Err("tasks are a runtime's".into());
