@@ -154,7 +154,10 @@ impl<P: Providers> Store<P> {
         let (mut map, key) = (self.map.borrow_mut(), command.key());
         let old = match command.kind {
             GET => return Reply::Value(map.get(key).map(|bytes| bytes.slice(key.len()..))),
-            SET => map.insert(key.into(), command.bytes.clone()),
+            SET => match map.get_mut(key) {
+                Some(bytes) => Some(std::mem::replace(bytes, command.bytes.clone())),
+                None => map.insert(key.into(), command.bytes.clone()),
+            },
             _ => map.swap_remove(key),
         };
         let added_bytes = if command.kind == SET { record_bytes(&command.bytes) } else { 0 };
