@@ -1,6 +1,5 @@
 //! The executable, with real sockets, files and kills.
 #![cfg(target_os = "linux")]
-#![expect(clippy::disallowed_methods, reason = "real clients are threads")]
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;

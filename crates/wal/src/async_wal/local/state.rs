@@ -208,7 +208,7 @@ impl State {
                     self.push_staged(first, reply);
                 }
                 Err(StageError::Append(error)) => {
-                    front.remove().1.send(Ok(Err(error.into())), &mut self.woken)
+                    front.remove().1.send(Ok(Err(error.into())), &mut self.woken);
                 }
                 Err(StageError::Full) => return,
             }
