@@ -46,8 +46,8 @@ impl Process {
         if self.clone().change(wal.clone(), self.draw_batch(&world)).await {
             world.time().sleep(Duration::from_millis(20)).await;
             let found = read_all(&wal).await;
-            let followed: Vec<_> = seen.borrow().range(found.first..).map(|(_, id)| *id).collect();
-            assert_eq!(followed, found.entries, "the follower must have returned the log's entries");
+            let returned: Vec<_> = seen.borrow().range(found.first..).map(|(_, id)| *id).collect();
+            assert_eq!(returned, found.entries, "the follower must have returned the log's entries");
         }
         if world.random().random_bool(0.7) {
             let closed = wal.close().await.map_err(Error::from);

@@ -49,7 +49,7 @@ fn the_callers_of_a_sync_join_the_next_group() {
     node.block_on(|world, wal| async move {
         // These two would take turns, if a group closed as soon as the disk is idle.
         let spawn = |delay| {
-            let (wal, time) = (wal.clone(), world.time().clone());
+            let (wal, time) = (wal.clone(), *world.time());
             world.task().spawn("caller", async move {
                 time.sleep(Duration::from_micros(delay)).await;
                 for _ in 0..5 {
