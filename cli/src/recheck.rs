@@ -2,7 +2,6 @@
 
 use samestep_sim::command::{ExplainedRun, FixCheck, Note, NoteKind, OtherCause, Recheck, SavedResult};
 
-use crate::replay::Verdict;
 use crate::terminal::{counted, printable};
 
 /// The last sentence of a replay whose later `run` did not pass. A line without its comment has no saved cause.
@@ -41,20 +40,6 @@ pub(crate) fn pass_text(check: &FixCheck, replayer: &str, searcher: &str) -> Str
     lines.extend((check.searched > 0).then(|| format!("For a full search, run: {searcher}")));
     lines.extend(doubt(recheck).map(|doubt| format!("{doubt} For a longer search, run:\n  {longer}")));
     lines.join("\n") + "\n"
-}
-
-/// The verdict of a replay in which no run fails.
-pub(crate) fn verdict_of_pass(recheck: &Recheck) -> Verdict {
-    let runs = counted(recheck.runs, "similar run");
-    if recheck.is_back {
-        Verdict::NotConfirmed("the saved failure is still there, as a known one".to_owned())
-    } else if recheck.is_enough() {
-        Verdict::Passed(format!(
-            "an unchanged bug would probably have failed one of {runs}. A rarer bug can remain"
-        ))
-    } else {
-        Verdict::NotConfirmed(format!("an unchanged bug could have passed these {runs} too"))
-    }
 }
 
 /// No search outlasts every timeout, so a pass names its limit. `None` without an outage.

@@ -32,7 +32,6 @@ use build::{Build, Program};
 use extent::{Extent, warning_of_skips};
 pub(crate) use replay::{is_failure, replay};
 use setup::Setup;
-pub(crate) use setup::file_with_line;
 
 /// The first run has passed without running a test.
 #[derive(Debug)]

@@ -197,14 +197,6 @@ pub(super) fn add_test_count(failure: &Path, count: u64) {
     }
 }
 
-/// The regression file of a flaky test that has this replay line.
-pub(crate) fn file_with_line(line: &str) -> Option<PathBuf> {
-    let without_comment = |line: &str| line.split(" #").next().map(str::to_owned);
-    let has_line = |text: String| text.lines().any(|it| without_comment(it) == without_comment(line));
-    let files = fs::read_dir(Path::new(REGRESSIONS).join("flaky")).ok()?.flatten().map(|it| it.path());
-    files.filter(|path| fs::read_to_string(path).is_ok_and(has_line)).min()
-}
-
 /// The variables that a replay takes from its own environment.
 fn own_variables() -> Variables {
     let all =

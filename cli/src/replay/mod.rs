@@ -13,9 +13,10 @@ use samestep_sim::command::{ExplainedRun, FixSearch, Output, SAVED_FILE, replay}
 use crate::Result;
 use crate::args::{RESULTS, ReplayArgs};
 use crate::files::{Files, read_json};
-use crate::recheck::{failure_text, pass_text, verdict_of_pass};
+use crate::recheck::{failure_text, pass_text};
 use crate::terminal::{files_text, log_printer, note, print, word};
 pub(crate) use verdict::Verdict;
+use verdict::verdict_of_pass;
 
 /// Returns the exit code.
 pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
@@ -153,6 +154,14 @@ pub(crate) fn saved_in(path: &Path) -> Result<(String, PathBuf)> {
     Ok((line, parent.map_or_else(|| path.join(".."), Into::into)))
 }
 
+/// The regression file of a flaky test that has this replay line.
+fn flaky_file_with(line: &str) -> Option<PathBuf> {
+    let without_comment = |line: &str| line.split(" #").next().map(str::to_owned);
+    let has_line = |text: String| text.lines().any(|it| without_comment(it) == without_comment(line));
+    let files = std::fs::read_dir("sim-regressions/flaky").ok()?.flatten().map(|it| it.path());
+    files.filter(|path| std::fs::read_to_string(path).is_ok_and(has_line)).min()
+}
+
 /// The project, the replay line, and the directory for the files of the replay.
 fn find(args: &ReplayArgs) -> Result<(Files, String, PathBuf)> {
     let path = Path::new(&args.failure);
@@ -167,7 +176,7 @@ fn find(args: &ReplayArgs) -> Result<(Files, String, PathBuf)> {
         let (line, directory) = saved_in(path)?;
         return Ok((Files::of_failure(path, args.project.selection(&[]))?, line, directory));
     }
-    if let Some(file) = crate::flaky::file_with_line(&args.failure) {
+    if let Some(file) = flaky_file_with(&args.failure) {
         return Err(format!(
             "this line is from {}, which does not have its test command. Run `samestep flaky -- COMMAND` with the command \
              that found it: that search repeats the line first",

@@ -1,7 +1,9 @@
 //! The last line of a replay, and its exit code.
 
+use samestep_sim::command::Recheck;
+
 use crate::report::INCONCLUSIVE;
-use crate::terminal::print;
+use crate::terminal::{counted, print};
 
 /// A later variant is worse. Each text continues the line.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,5 +27,19 @@ impl Verdict {
         };
         print(&format!("{word}: {text}"));
         code
+    }
+}
+
+/// The verdict of a replay in which no run fails.
+pub(super) fn verdict_of_pass(recheck: &Recheck) -> Verdict {
+    let runs = counted(recheck.runs, "similar run");
+    if recheck.is_back {
+        Verdict::NotConfirmed("the saved failure is still there, as a known one".to_owned())
+    } else if recheck.is_enough() {
+        Verdict::Passed(format!(
+            "an unchanged bug would probably have failed one of {runs}. A rarer bug can remain"
+        ))
+    } else {
+        Verdict::NotConfirmed(format!("an unchanged bug could have passed these {runs} too"))
     }
 }

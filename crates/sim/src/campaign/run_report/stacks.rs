@@ -203,9 +203,11 @@ impl Asker<'_> {
         let mut answer = self.scenario.run(&request).report.diagnostics.answer;
         if topic == Topic::Threads && answer.is_partial {
             for stack in self.ask(moment, after, Topic::ThreadsByScript).stacks {
-                let gap =
-                    answer.stacks.iter_mut().find(|it| it.thread == stack.thread && it.frames.is_empty());
-                gap.into_iter().for_each(|gap| gap.clone_from(&stack));
+                if let Some(gap) =
+                    answer.stacks.iter_mut().find(|it| it.thread == stack.thread && it.frames.is_empty())
+                {
+                    *gap = stack;
+                }
             }
         }
         for frame in answer.stacks.iter_mut().flat_map(|stack| &mut stack.frames) {
