@@ -109,7 +109,7 @@ fn the_sweep_finds_a_late_worker_among_idle_threads_and_before_the_branch_point(
 fn a_value_that_the_start_up_draws_varies_in_a_test_without_threads() {
     let body = r#"unsigned char byte; getentropy(&byte, 1); load("test_a.py"); return 0;"#;
     let project = require!(runner_with(body));
-    project.expect("flaky --runs 64 -- ./subject", 0, "50 runs began at the start of the command");
+    project.expect("flaky --runs 64 -- ./subject", 0, "48 runs began at the start of the command");
 }
 
 /// A program that opens files of code as an interpreter does.

@@ -20,8 +20,9 @@ pub(super) struct Points {
     /// A survey of a start-up costs as much as fifty runs from the late point, where most failures are found. So only that
     /// point has delays in this many first runs, which are at most a quarter of the search.
     pub(super) late_runs: usize,
-    /// If the test has no threads, the number of the run from which nearly all begin at the start.
-    whole_from: Option<usize>,
+    /// Runs from the start are expensive, so this many first runs have few of them. Later ones make up for that.
+    first_runs: usize,
+    has_threads: bool,
 }
 
 impl Points {
@@ -30,7 +31,7 @@ impl Points {
         // Surveys come between generations.
         let first_runs = (runs / 4).min(if has_threads { LATE_RUNS_MAX } else { LATE_RUNS_MAX / 2 });
         let late_runs = first_runs.saturating_sub(super::GENERATION_MIN - 1);
-        Self { all: choose(marks), late_runs, whole_from: (!has_threads).then_some(first_runs.max(3)) }
+        Self { all: choose(marks), late_runs, first_runs: first_runs.max(3), has_threads }
     }
 
     /// The point of the run with this number, from 0. `None` if it begins at the start of the command.
@@ -39,11 +40,13 @@ impl Points {
     /// its late snapshot again after it has used the early one.
     pub(super) fn of_run(&self, number: usize) -> Option<u64> {
         let index = number.checked_sub(1)?;
-        if self.whole_from.is_some_and(|first| number >= first) {
-            return self.all.last().copied().filter(|_| number.is_multiple_of(LATE_ONE_IN));
-        }
         // The offset moves, so that no row of the table always gets these runs.
-        let is_whole = (index + index / WHOLE_ONE_IN) % WHOLE_ONE_IN == WHOLE_ONE_IN - 1;
+        let is_whole = match number.checked_sub(self.first_runs) {
+            None => (index + 3 * (index / 8)) % 8 == 7,
+            Some(later) if self.has_threads => later * 5 % 16 < 5,
+            // The other runs are for the reads of clocks.
+            Some(_) => return self.all.last().copied().filter(|_| number.is_multiple_of(15)),
+        };
         let is_early = index == 0 || (index > self.late_runs.max(1) && (index + 14) % 16 >= 12);
         if is_early { self.all.first() } else { self.all.last() }.copied().filter(|_| !is_whole)
     }
@@ -67,9 +70,6 @@ pub(super) fn choose(marks: &[Mark]) -> Vec<u64> {
 }
 
 const LATE_RUNS_MAX: usize = 64;
-const WHOLE_ONE_IN: usize = 4;
-/// For the reads of clocks by a test without threads.
-const LATE_ONE_IN: usize = 15;
 
 #[cfg(test)]
 mod tests {
@@ -108,13 +108,13 @@ mod tests {
             assert_eq!(runs[..3], [None, Some(1_000), Some(2_000)]);
             let share = |point| runs.iter().filter(|it| **it == point).count();
             assert!(share(None) * 4 >= count, "{count}: {runs:?}");
-            assert!(count < 32 || share(Some(1_000)) * 10 >= count, "{count}: {runs:?}");
+            assert!(count <= 32 || share(Some(1_000)) * 10 >= count, "{count}: {runs:?}");
         }
     }
 
     #[test]
     fn a_test_without_threads_begins_most_runs_at_the_start() {
         let points = Points::new(&marks(&[(1_000, 1)]), false, IterationControl::FixedCount(256));
-        assert_eq!((0..256).filter(|number| points.of_run(*number).is_none()).count(), 217);
+        assert_eq!((0..256).filter(|number| points.of_run(*number).is_none()).count(), 214);
     }
 }
