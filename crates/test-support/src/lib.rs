@@ -24,6 +24,8 @@ mod long;
 mod mount;
 mod network;
 pub mod piers;
+#[cfg(all(feature = "power", target_os = "linux"))]
+pub mod power;
 mod skip;
 mod wait;
 
