@@ -162,6 +162,7 @@ impl<D: Disk> Drop for WalInner<D> {
 /// Writes the buffer of a dropped log. Under `Interval`, also makes the sync that the interval would have made.
 fn write_buffer<D: Disk>(shared: &Shared<D>) {
     let state = shared.lock();
+    // The sync and the flush below refuse a poisoned log too.
     if state.check_usable().is_err() || !state.has_unsynced() {
         return;
     }

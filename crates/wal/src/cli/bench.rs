@@ -118,6 +118,7 @@ fn log(args: &Args) -> Result<Measured, Failed> {
     let last = u64::from(args.records) - 1;
     let measured = Measured::of(args.records, |number| {
         wal.append(&payload).map_err(|error| Failed::of_call(&error))?;
+        // This sync is part of the measurement. The files are temporary, so no crash shows its effect.
         if args.no_sync && number == last {
             wal.sync().map_err(|error| Failed::of_call(&error))?;
         }
@@ -136,6 +137,7 @@ fn bare(args: &Args) -> Result<Measured, Failed> {
     for offset in (0..bytes).step_by(zeros.len()) {
         file.write_all_at(&zeros, offset)?;
     }
+    // The file is temporary, so its syncs affect only the measured times.
     file.sync_all()?;
     let last = u64::from(args.records) - 1;
     Measured::of(args.records, |number| {

@@ -160,13 +160,15 @@ impl Disk for Locked {
     }
 }
 
-/// Locks the log until the result is dropped.
+/// Locks the log until the result is dropped, and makes its directory entries durable.
 fn lock(dir: &Path) -> Result<StdDisk, Failed> {
     let mut lock = StdDisk::new(dir);
     lock.perform(&mut Op::Lock).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => Failed::InUse,
         _ => Failed::Io(error),
     })?;
+    // A killed repair may have left a rename that is not durable. The plan must not rely on it.
+    sync_dir(dir)?;
     Ok(lock)
 }
 
@@ -228,9 +230,14 @@ fn files_of(dir: &Path, segments: &impl RangeBounds<SegmentId>) -> Result<Vec<(S
     Ok(files)
 }
 
-fn old_meta(dir: &Path) -> Option<Meta> {
-    let bytes = fs::read(dir.join(FileName::Meta.to_string())).unwrap_or_default();
-    Meta::decode_best(bytes.get(..2 * BLOCK_BYTES).unwrap_or(&bytes)).best
+/// The content of `wal.meta`, or `None` if the file is missing or corrupt.
+fn old_meta(dir: &Path) -> Result<Option<Meta>, Failed> {
+    let path = dir.join(FileName::Meta.to_string());
+    match fs::read(&path) {
+        Ok(bytes) => Ok(Meta::decode_best(bytes.get(..2 * BLOCK_BYTES).unwrap_or(&bytes)).best),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(source) => Err(Failed::Path { path, source }),
+    }
 }
 
 /// Writes `meta`, whose sequence is even, into both slots, so that no old bound is left. When this returns, it is

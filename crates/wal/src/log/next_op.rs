@@ -84,6 +84,7 @@ impl Log {
     /// If no operation is in flight.
     pub fn handle_completion(&mut self, op: Op, outcome: io::Result<u64>) -> Result<(), Failure> {
         let completed = self.handle_completion_keeping(op, outcome);
+        // A failed write is rolled back at once, so a poisoned log has none either.
         if self.has_failed_write && self.health.is_usable() {
             self.roll_back();
         }

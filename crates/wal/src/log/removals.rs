@@ -47,6 +47,7 @@ impl Log {
     /// Returns the files to remove, oldest first. Returns none unless `wal.meta` durably records that they are pruned.
     pub(crate) fn take_removals(&mut self) -> Vec<FileName> {
         self.pending_ops.removals.is_held = false;
+        // An update of `wal.meta` that poisons the log also stays pending, so the first condition covers the second.
         if self.pending_ops.are_pending() || !self.health.is_usable() {
             return Vec::new();
         }

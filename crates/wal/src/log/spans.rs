@@ -33,6 +33,7 @@ impl Log {
     /// Whether the buffer holds all unwritten frames, because their write has failed.
     pub(crate) fn is_buffer_readable(&self) -> bool {
         let is_writing = matches!(self.in_flight, Some(InFlight::WriteGroup { .. }));
+        // Poisoning also removes the unwritten entries, so no read asks for them.
         self.has_failed_write && !is_writing && self.health.is_usable()
     }
 

@@ -24,6 +24,14 @@ pub(crate) const SCRIPT: [Call; 11] = [
     Call::Append { seed: 11, len: 11 },
 ];
 
+/// One error of each class that the log distinguishes.
+pub(crate) const CLASSES: [io::ErrorKind; 4] = [
+    io::ErrorKind::Other,
+    io::ErrorKind::StorageFull,
+    io::ErrorKind::PermissionDenied,
+    io::ErrorKind::NotFound,
+];
+
 pub(crate) fn fault(on: FaultOn, at: usize, kind: io::ErrorKind) -> Fault {
     Fault { on, at, more: 0, kind, lands: 60 }
 }
@@ -41,7 +49,7 @@ pub(crate) fn run_to_failure(disk: &SimDisk, options: &Options) -> (Vec<Model>, 
     let mut model = Model::new();
     let mut wal = match Wal::open_on(disk.clone(), options.clone()) {
         Ok((wal, _)) => wal,
-        Err(OpenError::Disk(_)) => return (vec![model], true),
+        Err(OpenError::Disk(_) | OpenError::NoSpace(_)) => return (vec![model], true),
         Err(error) => panic!("{error}"),
     };
     for call in SCRIPT {
@@ -70,10 +78,10 @@ pub(crate) fn run_to_failure(disk: &SimDisk, options: &Options) -> (Vec<Model>, 
 
 /// A failed sync poisons the log. After reopening, all acknowledged records are there, and all visible records are
 /// durable. The page cache may show bytes that were never written to the disk.
-fn fails_safely(on: FaultOn) {
+fn fails_safely(kind: io::ErrorKind) {
     let options = options(CommitPolicy::StrictSync, Some(4));
     for at in 0.. {
-        let disk = empty_disk(fault(on, at, io::ErrorKind::Other));
+        let disk = empty_disk(fault(FaultOn::Sync, at, kind));
         let (allowed, failed) = run_to_failure(&disk, &options);
         disk.set_fault(None);
         disk.unlock();
@@ -95,7 +103,7 @@ fn fails_safely(on: FaultOn) {
 
 #[test]
 fn every_failed_sync_poisons_and_loses_nothing() {
-    fails_safely(FaultOn::Sync);
+    CLASSES.into_iter().for_each(fails_safely);
 }
 
 /// The test does not stop at the first success, because the failure of a cache goes unnoticed.

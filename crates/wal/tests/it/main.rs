@@ -13,12 +13,17 @@ mod faults;
 mod follow;
 mod full_disk;
 mod golden;
+mod lifetimes;
+mod limits;
 mod load;
 mod local_wal;
 mod losses;
 mod lost_pages;
+mod mismatches;
 mod model;
 mod patched;
+mod poison;
+mod promises;
 mod provider_dirs;
 mod public;
 #[cfg(feature = "raft-rs")]

@@ -1,5 +1,5 @@
 //! Directories that a storage provider cannot sync, because they belong to other users or the file system does not
-//! support it, and files that it cannot remove.
+//! support it, files that it cannot remove, and its locks.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -68,6 +68,12 @@ impl<S: StorageProvider> StorageProvider for Refusing<S> {
         self.inner.lock(path)
     }
 
+    /// The lock of a directory is that of a file beside it.
+    fn lock_directory(&self, path: &Path) -> impl Future<Output = io::Result<Option<S::Lock>>> + use<S> {
+        let locked = self.inner.lock(&path.with_extension("lock"));
+        async move { locked.await.map(Some) }
+    }
+
     fn space(&self) -> impl Future<Output = io::Result<Space>> + use<S> {
         self.inner.space()
     }
@@ -120,4 +126,20 @@ fn a_pruned_file_that_cannot_be_removed_fails_no_append_and_no_read() {
             assert_eq!(wal.segment_count(), 3);
         });
     }
+}
+
+#[test]
+fn each_lock_is_held_and_excludes_a_writer() {
+    MemoryWorld::new(1).block_on(|providers| async move {
+        let inner = providers.storage().clone();
+        let storage = Refusing { inner, kind: None, refuses_all: false, refuses_removals: false };
+        for path in ["log/LOCK", "log.lock"].map(Path::new) {
+            let (wal, _) = AsyncWal::open(storage.clone(), "log", small()).await.unwrap();
+            assert!(storage.lock(path).await.is_err(), "{path:?} is not locked");
+            wal.close().await.unwrap();
+            let _held = storage.lock(path).await.unwrap();
+            let opened = AsyncWal::open(storage.clone(), "log", small()).await;
+            assert!(matches!(opened, Err(OpenError::Locked)), "{path:?}");
+        }
+    });
 }

@@ -14,7 +14,7 @@ use samestep_provider_traits::Providers;
 use samestep_wal::{AsyncWal, CommitPolicy, Disk, FileName, Op, RaftRsStore, Wal};
 
 use crate::golden::golden_files;
-use crate::support::disk::SimDisk;
+use crate::support::disk::{SimDisk, Tear, crash_images};
 use crate::support::hooked::Hooked;
 use crate::support::small;
 use crate::switch::Switch;
@@ -207,6 +207,31 @@ fn old_entries_are_read_from_the_disk() {
         assert_eq!(entries(&store, 1, 13, Some(0)), Err(StorageError::LogTemporarilyUnavailable.into()));
         assert_eq!(store.fetch().await.unwrap().len(), 1);
         assert!(entries(&store, 1, 13, Some(0)).unwrap() == all[..1]);
+    });
+}
+
+#[test]
+fn synced_entries_survive_a_power_cut() {
+    let (all, disk) = ([entry(1, 1, 5), entry(2, 1, 5)], Hooked::new(|_| Ok(())));
+    let mut store = open(&disk, &snapshot(0, 0));
+    store.append(&all).and_then(|()| store.sync()).unwrap();
+    let images = crash_images(&disk.disk.0.borrow(), Tear::Sectors, 16);
+    for image in images {
+        let (wal, _) = Wal::open_on(SimDisk::from_image(&image), small()).unwrap();
+        assert_eq!(RaftRsStore::<Wal<_>>::open(wal, snapshot(0, 0)).unwrap().last_index(), Ok(2));
+    }
+
+    let world = MemoryWorld::new(1);
+    world.block_on(|providers| async move {
+        let options = small().commit(CommitPolicy::NoSync);
+        let (wal, _) = AsyncWal::open(providers.storage().clone(), "log", options).await.unwrap();
+        let mut store = RaftRsStore::<AsyncWal<_>>::open(wal, snapshot(0, 0)).await.unwrap();
+        store.append(&all).await.unwrap();
+        store.sync().await.unwrap();
+    });
+    world.power_cut().block_on(|providers| async move {
+        let (wal, _) = AsyncWal::open(providers.storage().clone(), "log", small()).await.unwrap();
+        assert_eq!(RaftRsStore::<AsyncWal<_>>::open(wal, snapshot(0, 0)).await.unwrap().last_index(), Ok(2));
     });
 }
 

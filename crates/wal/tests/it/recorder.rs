@@ -31,6 +31,7 @@ struct Recording {
     ops: Vec<Op>,
     /// The directories above the log that were synced since the log's directory was created.
     synced: BTreeSet<PathBuf>,
+    fails_closes: bool,
 }
 
 impl SharedRecording {
@@ -221,7 +222,8 @@ impl<F: File> File for RecordedFile<F> {
     }
 
     fn close(self) -> impl Future<Output = io::Result<()>> + use<F> {
-        self.inner.close()
+        let (closed, fails) = (self.inner.close(), self.tape.0.borrow().fails_closes);
+        async move { closed.await.and(if fails { Err(io::ErrorKind::Other.into()) } else { Ok(()) }) }
     }
 
     fn alignment(&self) -> Alignment {
@@ -333,4 +335,15 @@ pub(crate) async fn contents<S: StorageProvider>(wal: &mut AsyncWal<S>) -> Model
     let states = wal.states().map(|(slot, record)| (slot, record.payload.clone())).collect();
     let mark = wal.snapshot().map(|mark| (mark.index.get(), mark.aux, mark.payload.clone()));
     Model { first, entries, next, states, mark }
+}
+
+#[test]
+fn a_close_fails_if_a_file_cannot_be_closed() {
+    MemoryWorld::new(1).block_on(|providers| async move {
+        let tape = SharedRecording::default();
+        let storage = Recorder { inner: providers.storage().clone(), tape: tape.clone() };
+        let (wal, _) = AsyncWal::open(storage, DIR, crate::support::small()).await.unwrap();
+        tape.0.borrow_mut().fails_closes = true;
+        assert!(Error::from(wal.close().await.unwrap_err()).is_poisoned());
+    });
 }

@@ -11,6 +11,8 @@ use samestep_wal::{Index, Options, StateRecord, Wal};
 mod export;
 #[cfg(target_os = "linux")]
 mod killed_repair;
+#[cfg(target_os = "linux")]
+mod power;
 mod repair;
 mod rights;
 

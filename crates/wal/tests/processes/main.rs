@@ -13,9 +13,12 @@ mod dirs;
 mod failed_fsync;
 mod forks;
 mod kills;
+mod locks;
 #[path = "../it/model.rs"]
 #[expect(dead_code, reason = "the tests in memory use more of it")]
 mod model;
+#[cfg(target_os = "linux")]
+mod power;
 mod real_faults;
 #[path = "../support/mod.rs"]
 mod support;

@@ -258,6 +258,7 @@ impl<D: Disk> Shared<D> {
         if !is_durable {
             return self.write_staged(state);
         }
+        // `wait` repeats this request.
         state.log.request_sync()?;
         if !state.log.has_unsynced() {
             return Ok(());
@@ -294,6 +295,7 @@ impl<D: Disk> Shared<D> {
             state.losses.report(&self.last_loss, handle)?;
             let is_appended = index < state.next_index();
             if is_appended && (state.is_stuck() || !matches!(self.policy, CommitPolicy::Interval(_))) {
+                // `wait` repeats this request.
                 state.log.request_sync()?;
                 if state.log.has_unsynced() {
                     let group = state.join(&self.clock);

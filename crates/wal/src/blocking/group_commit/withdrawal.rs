@@ -22,6 +22,7 @@ impl Fields {
     /// Whether changes wait for another attempt, because their write or their rotation failed.
     pub(crate) fn is_stuck(&self) -> bool {
         let has_failed = self.log.has_failed_write() || self.has_failed_backlog();
+        // `Log::request_sync` would refuse another attempt on a poisoned log too.
         has_failed && self.log.poison().is_none()
     }
 

@@ -21,9 +21,12 @@ use crate::verify::FrameKind;
 
 /// Ends the log at `offset` of `segment`.
 pub(super) fn cut(dir: &Path, found: &Found, segment: SegmentId, offset: u64) -> Result<(), Failed> {
-    let old = old_meta(dir);
+    let old = old_meta(dir)?;
     let headers = found.ends.values().filter_map(|ends| ends.header.as_ref());
-    let live_first = headers.map(|header| header.live_first).chain(old.map(|old| old.live_first)).max();
+    // Without `wal.meta`, only the missing files show the last prune.
+    let of_files = headers.clone().map(|header| header.first_index).min();
+    let of_meta = old.map(|old| old.live_first);
+    let live_first = headers.map(|header| header.live_first).max().max(of_meta).max(of_files);
     let live_first = live_first.expect("the plan must choose a segment with a header");
     let path = dir.join(FileName::Segment(segment).to_string());
     let last = LastSegment::new(fs::read(&path)?, found, segment, offset, live_first);

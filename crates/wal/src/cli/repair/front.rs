@@ -54,7 +54,7 @@ pub(super) fn refused() -> Failed {
 /// opening removes them.
 pub(super) fn cut(dir: &Path, found: &Found, first: SegmentId, index: Index) -> Result<(), Failed> {
     let newest = headers_from(found, first).last().expect("the plan must have found a newest segment");
-    let old = old_meta(dir);
+    let old = old_meta(dir)?;
     let durable = Lsn::new(newest.base_lsn.get() + newest.head_end);
     let meta = Meta {
         log_id: newest.log_id,
@@ -70,6 +70,7 @@ pub(super) fn cut(dir: &Path, found: &Found, first: SegmentId, index: Index) -> 
             fs::remove_file(dir.join(name))?;
         }
     }
+    // The open at the end of the repair syncs the directory too.
     super::sync_dir(dir)?;
     Ok(())
 }

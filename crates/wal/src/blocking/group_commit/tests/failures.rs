@@ -9,6 +9,21 @@ use super::{POLICIES, block_on, join, open, schedules, threads};
 use crate::blocking::sync::scheduled;
 use crate::{AppendError, CommitPolicy, LogId, Options, PruneError, SyncError, Wal};
 
+#[test]
+fn a_panic_under_the_lock_poisons_the_log() {
+    let (wal, _) = Wal::open_on(
+        ScheduledDisk::default().handle(),
+        Options::create(LogId::new([7; 16])).segment_bytes(8192),
+    )
+    .unwrap();
+    let panics = std::panic::AssertUnwindSafe(|| {
+        let _state = wal.inner.shared.lock();
+        panic!("on purpose");
+    });
+    std::panic::catch_unwind(panics).unwrap_err();
+    assert!(matches!(wal.append(b"refused"), Err(AppendError::Poisoned(_))));
+}
+
 /// The log fails while threads wait until their records are written.
 #[test]
 fn flush_returns_when_the_disk_fails() {
