@@ -9,17 +9,26 @@ pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
+/// Like [`sync_dir`], but skips a directory that the user cannot read, or that does not support fsync.
+pub(crate) fn sync_dir_if_possible(dir: &Path) -> io::Result<()> {
+    sync_dir(dir).or_else(|error| if SKIPPED.contains(&error.kind()) { Ok(()) } else { Err(error) })
+}
+
+/// If `path` is a symbolic link, makes the directory entry of its target durable.
+pub(crate) fn sync_link_target(path: &Path) -> io::Result<()> {
+    if !path.symlink_metadata()?.is_symlink() {
+        return Ok(());
+    }
+    path.canonicalize()?.parent().map_or(Ok(()), sync_dir_if_possible)
+}
+
 /// Makes the entry of each directory in the path `dir` durable.
 ///
-/// An existing directory counts too: the process that created it may have been killed before its fsync. Ancestors that
-/// the user cannot read, or that do not support fsync, are skipped.
+/// An existing directory counts too: the process that created it may have been killed before its fsync.
 pub(crate) fn sync_ancestors(dir: &Path) -> io::Result<()> {
     for ancestor in dir.ancestors().skip(1) {
         // The empty path is the working directory.
-        let synced = sync_dir(if ancestor.as_os_str().is_empty() { ".".as_ref() } else { ancestor });
-        if !synced.as_ref().is_err_and(|error| SKIPPED.contains(&error.kind())) {
-            synced?;
-        }
+        sync_dir_if_possible(if ancestor.as_os_str().is_empty() { ".".as_ref() } else { ancestor })?;
     }
     Ok(())
 }

@@ -9,6 +9,27 @@ pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
+/// Makes the entry of each directory in the path `dir` durable.
+///
+/// An existing directory counts too: the process that created it may have been killed before its fsync. Ancestors that
+/// the user cannot read, or that do not support fsync, are skipped.
+#[cfg(feature = "vere")]
+pub(crate) fn sync_ancestors(dir: &Path) -> io::Result<()> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
+    for ancestor in dir.ancestors().skip(1) {
+        // The empty path is the working directory.
+        match sync_dir(if ancestor.as_os_str().is_empty() { ".".as_ref() } else { ancestor }) {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    PermissionDenied | InvalidInput | ReadOnlyFilesystem | Unsupported
+                ) => {}
+            synced => synced?,
+        }
+    }
+    Ok(())
+}
+
 /// Replaces the file `name` in `dir` by `bytes`, atomically and durably: writes a new file, syncs it and renames it.
 ///
 /// If that fails, for example on a full disk, removes the new file.

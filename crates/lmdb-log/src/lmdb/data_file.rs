@@ -322,9 +322,27 @@ fn refuse_duplicates(table: Table) -> Result<(), ReadError> {
     if flags & DUPLICATES == 0 { Ok(()) } else { Err(ReadError::Flags { flags }) }
 }
 
-/// Reads both meta pages. The second one is one page after the first, so its offset depends on the page size in one of
-/// them.
+/// Reads both meta pages. The trace of a failed commit counts as an older copy of the current page.
 fn read_metas<R: ReadAt + ?Sized>(
+    reader: &R,
+    byte_len: u64,
+) -> Result<[Result<Meta, MetaProblem>; 2], OpenError> {
+    let mut found = find_metas(reader, byte_len)?;
+    if let [Ok(current), Err(MetaProblem::Tree { .. })] | [Err(MetaProblem::Tree { .. }), Ok(current)] = found
+    {
+        let (page, page_bytes) = (u64::from(found[0].is_ok()), u64::from(current.page_bytes));
+        let mut bytes = [0; META_BYTES];
+        reader.read_exact_at(&mut bytes, page * page_bytes)?;
+        if current.precedes_failed_commit(bytes, page, byte_len / page_bytes) {
+            let older = Meta { transaction: current.transaction.saturating_sub(1), ..current };
+            found = found.map(|meta| meta.or(Ok(older)));
+        }
+    }
+    Ok(found)
+}
+
+/// The second meta page is one page after the first, so its offset depends on the page size in one of them.
+fn find_metas<R: ReadAt + ?Sized>(
     reader: &R,
     byte_len: u64,
 ) -> Result<[Result<Meta, MetaProblem>; 2], OpenError> {

@@ -82,6 +82,23 @@ impl Meta {
         Ok(meta)
     }
 
+    /// Whether `bytes`, of the other meta page `page`, are the trace of a commit after this one that failed.
+    ///
+    /// If the write of a meta page fails, LMDB restores only its last page and its transaction. The trees are still the
+    /// new ones, and may use any of the file's `page_count` pages.
+    pub(crate) fn precedes_failed_commit(
+        &self,
+        mut bytes: [u8; META_BYTES],
+        page: u64,
+        page_count: u64,
+    ) -> bool {
+        let is_older = page != self.transaction % 2
+            && u64_at(&bytes, 144) == self.transaction.saturating_sub(1)
+            && u64_at(&bytes, 136) <= self.last_page;
+        bytes[136..144].copy_from_slice(&page_count.saturating_sub(1).to_le_bytes());
+        is_older && Self::decode(&bytes, page).is_ok()
+    }
+
     /// The length that the file needs for all pages up to `last_page`, in bytes.
     pub fn bytes_needed(&self) -> u64 {
         (self.last_page + 1) * u64::from(self.page_bytes)

@@ -11,7 +11,7 @@ use heed::types::{Bytes, Str, U64};
 use heed::{Database, Env, IntegerComparator, MdbError, PutFlags, RwTxn};
 use rustix::fs::AtFlags;
 
-use crate::durable::{sync_ancestors, sync_dir};
+use crate::durable::{sync_ancestors, sync_dir, sync_link_target};
 use crate::lmdb::data_file::DataFile;
 use crate::lmdb::error::{OpenError, PageProblem, ReadError};
 use crate::lmdb::format::{DUPLICATES, FIXED_DUPLICATES, INTEGER_KEYS, TREE_RECORD_BYTES, TreeRecord};
@@ -223,8 +223,9 @@ impl<'g> EpochWriter<'g> {
         let entry = fs::File::open(dir).and_then(|dir| data_inode(&dir).map(|inode| (dir, inode)));
         let entry = entry.map_err(|source| WriteError::Io { path: dir.to_owned(), source })?;
         let writer = Self { layout, env: Some(env), entry, last, guard, _lock: lock };
-        // The process that created the file may have been killed before this fsync.
-        sync_dir(dir).map_err(|source| WriteError::Io { path: dir.to_owned(), source })?;
+        // The process that created the file may have been killed before these fsyncs.
+        let synced = sync_dir(dir).and_then(|()| sync_link_target(&dir.join(DATA_FILE)));
+        synced.map_err(|source| WriteError::Io { path: dir.to_owned(), source })?;
         Ok(writer)
     }
 
@@ -435,6 +436,7 @@ fn create_data_file(path: &Path) -> Result<(), heed::Error> {
         fs::copy(&target, &draft)?;
         crate::lmdb::env::initialize(&draft)?;
         fs::rename(&draft, &target)?;
+        // The open that follows syncs this directory too.
         Ok(target.parent().map_or(Ok(()), sync_dir)?)
     };
     create().inspect_err(|_| drop(fs::remove_file(&draft)))

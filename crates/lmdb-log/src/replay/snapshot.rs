@@ -65,7 +65,7 @@ impl SnapshotStore {
         &self.dir
     }
 
-    /// Loads the newest sound snapshot whose last event is at most `number_max`.
+    /// Loads the newest sound snapshot whose last event is at most `number_max`. It is durable on return.
     ///
     /// A corrupt snapshot is skipped and reported in the result.
     ///
@@ -89,6 +89,11 @@ impl SnapshotStore {
                 Err(error) => return Err(error),
             }
         }
+        if loaded.snapshot.is_some() {
+            // The process that saved it may have been killed before its last fsync.
+            let synced = durable::sync_dir_if_possible(&self.dir);
+            synced.map_err(|source| SnapshotError::Io { path: self.dir.clone(), source })?;
+        }
         Ok(loaded)
     }
 
@@ -101,39 +106,21 @@ impl SnapshotStore {
     /// [`SnapshotError::NewerVersion`] if it holds one of a newer release. After an error, the newest earlier snapshot
     /// is intact.
     pub fn save(&self, snapshot: &Snapshot) -> Result<PathBuf, SnapshotError> {
-        self.save_through(snapshot, &mut |_| Ok(()))
-    }
-
-    /// Saves a state, and calls `reach` before each step.
-    fn save_through(
-        &self,
-        snapshot: &Snapshot,
-        reach: &mut dyn FnMut(SaveStep) -> io::Result<()>,
-    ) -> Result<PathBuf, SnapshotError> {
         let slot = self.slot_for_save()?;
         let path = self.dir.join(slot);
         let temporary = self.dir.join(TEMPORARY);
         let bytes = self.encode(snapshot);
         let new_dirs = durable::missing_dirs(&self.dir);
-        let mut save = || {
-            reach(SaveStep::CreateDir)?;
+        let save = || {
             // Any snapshot proves that an earlier save has made the directory durable.
             if !SLOTS.iter().any(|slot| self.dir.join(slot).exists()) {
                 fs::create_dir_all(&self.dir)?;
                 durable::sync_ancestors(&self.dir)?;
             }
-            reach(SaveStep::Create)?;
             let mut file = File::create(&temporary)?;
-            let (front, back) = bytes.split_at(bytes.len() / 2);
-            reach(SaveStep::WriteFront)?;
-            file.write_all(front)?;
-            reach(SaveStep::WriteBack)?;
-            file.write_all(back)?;
-            reach(SaveStep::Sync)?;
+            file.write_all(&bytes)?;
             file.sync_all()?;
-            reach(SaveStep::Rename)?;
             fs::rename(&temporary, &path)?;
-            reach(SaveStep::SyncDir)?;
             durable::sync_dir(&self.dir)
         };
         save().map_err(|source| {
@@ -256,18 +243,6 @@ fn take_hash(state: &mut Vec<u8>) -> Result<Option<u64>, SnapshotProblem> {
     };
     state.drain(..hash_bytes);
     Ok(hash)
-}
-
-/// The steps of a save, in order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SaveStep {
-    CreateDir,
-    Create,
-    WriteFront,
-    WriteBack,
-    Sync,
-    Rename,
-    SyncDir,
 }
 
 /// Why a snapshot could not be saved or loaded.

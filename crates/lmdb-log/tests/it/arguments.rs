@@ -152,3 +152,13 @@ fn a_key_can_get_a_long_and_then_a_shorter_value_in_one_call() {
         assert_eq!(pairs, [(b"key".to_vec(), b"short".to_vec())]);
     });
 }
+
+#[test]
+fn each_setter_of_a_replay_changes_its_field() {
+    use samestep_lmdb_log::{OnDivergence, Reclaim, ReplayOptions};
+    let options = ReplayOptions::default().target(5).boot_events(6).attempts_max(7).snapshot_every(8);
+    let options = options.on_divergence(OnDivergence::Continue).reclaim(Reclaim::Thorough);
+    assert_eq!(options.reclaim, Reclaim::Thorough);
+    assert_eq!((options.target, options.boot_events, options.attempts_max), (Some(5), 6, 7));
+    assert_eq!((options.snapshot_every, options.on_divergence), (Some(8), OnDivergence::Continue));
+}

@@ -94,3 +94,13 @@ fn a_replay_from_before_the_first_epoch_fails() {
         assert_eq!(run(5).unwrap().number, last);
     }
 }
+
+#[test]
+fn a_restored_state_must_have_the_saved_hash() {
+    let restore = |hash| {
+        let snapshot = samestep_lmdb_log::Snapshot { number: 4, state_hash: Some(hash), state: Vec::new() };
+        Replay::restore(Counter::default(), &snapshot).map(drop)
+    };
+    assert!(restore(4).is_ok());
+    assert!(matches!(restore(5), Err(ReplayFailure::RestoredHash { number: 4, expected: 5, found: 4 })));
+}

@@ -14,7 +14,7 @@ fn header(number: u64, flags: u16, lower: u16, upper: u16) -> Vec<u8> {
 }
 
 /// A tree record: flags, depth, leaves, overflow pages, entries, root.
-fn record(pad: u32, flags: u16, shape: [u64; 4], root: Option<u64>) -> Vec<u8> {
+pub(crate) fn record(pad: u32, flags: u16, shape: [u64; 4], root: Option<u64>) -> Vec<u8> {
     let [depth, leaves, long, entries] = shape;
     let mut bytes = pad.to_le_bytes().to_vec();
     bytes.extend(flags.to_le_bytes());
@@ -26,7 +26,7 @@ fn record(pad: u32, flags: u16, shape: [u64; 4], root: Option<u64>) -> Vec<u8> {
 }
 
 /// A leaf. Each entry has flags, a key, the length of the value, and the value or the number of its page.
-fn leaf(page_bytes: usize, number: u64, entries: &[(u16, Vec<u8>, usize, Vec<u8>)]) -> Vec<u8> {
+pub(crate) fn leaf(page_bytes: usize, number: u64, entries: &[(u16, Vec<u8>, usize, Vec<u8>)]) -> Vec<u8> {
     let mut page = vec![0; page_bytes];
     let mut upper = page_bytes;
     let mut slots = Vec::new();
@@ -64,7 +64,7 @@ fn meta(page_bytes: usize, number: u64, transaction: u64) -> Vec<u8> {
 }
 
 /// Events 7, 8 and 9 on page 3. The value of event 8 is on pages 4 and 5.
-fn file(page_bytes: usize) -> Vec<u8> {
+pub(crate) fn file(page_bytes: usize) -> Vec<u8> {
     let events = record(0, 8, [1, 1, 2, 3], Some(3));
     let long = vec![0xAB; page_bytes + 1];
     let key = |number: u64| number.to_le_bytes().to_vec();

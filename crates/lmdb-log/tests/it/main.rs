@@ -14,4 +14,7 @@ mod links;
 mod live_copy;
 mod live_read;
 mod locks;
+mod mismatches;
 mod other_tables;
+#[cfg(target_os = "linux")]
+mod power;

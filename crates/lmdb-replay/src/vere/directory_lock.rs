@@ -103,6 +103,13 @@ mod tests {
     use super::{DirectoryLock, ProcessIds, check_unlocked};
 
     #[test]
+    fn a_faster_writer_of_the_lock_file_wins() {
+        let dir = tempfile::tempdir().unwrap();
+        let _writer = super::lock::write(&dir.path().join("lock"), ProcessIds::Honour).unwrap();
+        DirectoryLock::take(dir.path(), dir.path().join("lock"), ProcessIds::Honour).unwrap_err();
+    }
+
+    #[test]
     fn a_forked_child_leaves_the_directory_locked() {
         fork::isolated(|| {
             let dir = tempfile::tempdir().unwrap();

@@ -414,3 +414,9 @@ fn nothing_but_frames_is_printed() {
     assert!(child.wait().unwrap().success());
     assert_eq!(printed, conversation()[0].frame);
 }
+
+#[test]
+fn each_setter_of_a_process_changes_its_field() {
+    let process = SerfProcess::new("serf", "pier").loom_bits(22).frame_bytes_max(9);
+    assert_eq!((process.loom_bits, process.frame_bytes_max), (22, 9));
+}

@@ -12,7 +12,7 @@ use samestep_lmdb_replay::play::{
     End, EventAt, MugCheck, Notice, Observer, PlayError, PlayOptions, PlayReport, Replay, ReplayFailure,
     Start, log_tag, play, prepare,
 };
-use samestep_lmdb_replay::snapshot::{SnapshotError, SnapshotStore};
+use samestep_lmdb_replay::snapshot::{Snapshot, SnapshotError, SnapshotStore};
 use samestep_lmdb_replay::vere::{DiskVersion, Pier};
 use samestep_lmdb_replay::{LogError, Machine, rock};
 use samestep_noun::{NockError, Noun, Watch};
@@ -576,6 +576,11 @@ fn replay_does_not_start_from_a_state_of_another_log() {
         assert!(matches!(outcome, Err(PlayError::OtherState { number: 12, .. })), "{target}");
         assert_eq!(store.load(u64::MAX).unwrap().snapshot.unwrap().number, 12, "nothing is written over it");
     }
+    // The other ship's state, under the mug of this one.
+    let forged = Snapshot { number: 13, mug: events[12].mug, ..store.load(12).unwrap().snapshot.unwrap() };
+    store.save(&forged).unwrap();
+    let outcome = play(&pier, machine(), Some(&store), &options(Some(13), Start::Nearest), &mut ());
+    assert!(matches!(outcome, Err(PlayError::Replay(_))), "{:?}", outcome.map(|(_, report)| report));
     // The state of event 12, in the rock of event 30.
     let (mut replay, _) = play(&pier, machine(), None, &options(Some(12), Start::First), &mut ()).unwrap();
     rock::write(pier.root(), 30, &replay.machine_mut().snapshot().unwrap()).unwrap();
@@ -588,4 +593,11 @@ fn replay_does_not_start_from_a_state_of_another_log() {
         assert_eq!((report.replay.start, report.started_from.as_str()), (0, "the first event"));
         assert!(seen.notices[0].contains("not a state of this log"), "{:?}", seen.notices);
     }
+}
+
+#[test]
+fn each_setter_changes_its_field() {
+    let options = PlayOptions::default().target(5).reclaim(Reclaim::Meld).snapshot_every(6);
+    assert_eq!((options.target, options.reclaim, options.snapshot_every), (Some(5), Reclaim::Meld, Some(6)));
+    assert_eq!(samestep_lmdb_replay::vere::maintain::ChopOptions::default().keep(7).keep, 7);
 }

@@ -7,10 +7,9 @@ mod corruptions;
 mod first_event;
 #[path = "../it/kernel.rs"]
 mod kernel;
-#[cfg(target_os = "linux")]
-mod kills;
 mod links;
 mod lmdb_0_9;
+mod locks;
 mod migrate;
 mod model;
 mod newer;
@@ -19,6 +18,8 @@ mod no_space;
 mod overlap;
 mod piers;
 mod play;
+#[cfg(target_os = "linux")]
+mod power;
 mod salvage;
 #[cfg(target_os = "linux")]
 mod serf;

@@ -1,9 +1,8 @@
-//! Runs `play` until a signal, a deadline or a kill ends it.
+//! Runs `play` until a signal or a deadline ends it.
 
 use std::fs;
 use std::io::Read;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use samestep_lmdb_replay::snapshot::{LogTag, SnapshotStore};
@@ -11,8 +10,7 @@ use samestep_noun::Noun;
 use samestep_test_support::wait_until;
 
 use crate::kernel::{self, Logged};
-use crate::kills::kill_everywhere;
-use crate::model::{command, events, scratch, text};
+use crate::model::{command, scratch, text};
 use crate::play::check;
 
 /// The CPU time that `child` has used in user mode, in clock ticks: field 14 of `/proc/PID/stat`.
@@ -73,39 +71,4 @@ fn an_interrupt_saves_the_state() {
         "event 4 failed: the formula needs more than its limit",
     );
     check(&["play", "-n", "3", text(&pier)], 0, "");
-}
-
-/// If a replay is killed before any system call that changes a file, there is a sound state or none, and the next
-/// replay continues.
-#[test]
-fn play_resumes_after_a_kill_at_any_call() {
-    let dir = scratch();
-    let base = dir.path().join("base");
-    drop(kernel::write(&base, &kernel::events(), &[20]));
-    let expected = events(&base);
-    let playing = |work: &Path| -> Command {
-        let state = work.join("state");
-        command(&["play", "--state", text(&state), "--snap-at", "8", text(work)])
-    };
-    let saved = |work: &Path| {
-        let mut tag = [0; 16];
-        tag[1] = 1;
-        let loaded = SnapshotStore::new(work.join("state"), LogTag(tag)).load(u64::MAX).unwrap();
-        assert!(loaded.damaged.is_empty(), "{:?}", loaded.damaged);
-        loaded.snapshot.map(|snapshot| snapshot.number)
-    };
-    kill_everywhere(
-        dir.path(),
-        &base,
-        playing,
-        |work, at| {
-            assert_eq!(events(work), expected, "call {at}");
-            let whole = [None, Some(8), Some(16), Some(24), Some(32), Some(40), Some(45)];
-            assert!(whole.contains(&saved(work)), "call {at}");
-        },
-        |work, at| {
-            assert_eq!(saved(work), Some(45), "call {at}");
-            assert_eq!(events(work), expected, "call {at}");
-        },
-    );
 }

@@ -1,17 +1,8 @@
-//! Tests every way in which a save can end, and every way in which a file can be corrupt.
+//! Tests saves, and every way in which a file can be corrupt.
 
 use super::*;
 
 const TAG: LogTag = LogTag(*b"a log of a test.");
-const STEPS: [SaveStep; 7] = [
-    SaveStep::CreateDir,
-    SaveStep::Create,
-    SaveStep::WriteFront,
-    SaveStep::WriteBack,
-    SaveStep::Sync,
-    SaveStep::Rename,
-    SaveStep::SyncDir,
-];
 
 fn snapshot(number: u64) -> Snapshot {
     Snapshot { number, state_hash: Some(7), state: format!("the state after event {number}").into_bytes() }
@@ -34,31 +25,6 @@ fn saves_alternate_between_two_files() {
     assert_eq!(store.load(39).unwrap().snapshot, Some(snapshot(30)));
     assert_eq!(store.load(29).unwrap().snapshot, None);
     assert_eq!(fs::read_dir(store.dir()).unwrap().count(), 2);
-}
-
-/// If a save fails or is killed before any step, the newest earlier snapshot is kept, or the new one if the rename was
-/// done. The next save succeeds.
-#[test]
-fn crash_at_any_step_of_a_save_loses_nothing() {
-    for saved_before in 0..4 {
-        for last in STEPS {
-            let dir = tempfile::tempdir().unwrap();
-            let store = SnapshotStore::new(dir.path(), TAG);
-            for number in 1..=saved_before {
-                store.save(&snapshot(number)).unwrap();
-            }
-            let new = saved_before + 1;
-            let outcome = store.save_through(&snapshot(new), &mut |step| {
-                if step == last { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
-            });
-            assert!(matches!(outcome, Err(SnapshotError::Io { .. })));
-            assert!(!dir.path().join(TEMPORARY).exists(), "{last:?}");
-            let expected = if last == SaveStep::SyncDir { new } else { saved_before };
-            assert_eq!(newest(&store), Some(expected).filter(|number| *number > 0), "{last:?}");
-            store.save(&snapshot(new)).unwrap();
-            assert_eq!(newest(&store), Some(new));
-        }
-    }
 }
 
 /// Any changed byte, and any truncation, makes the newest snapshot corrupt, never another valid one. The one before is

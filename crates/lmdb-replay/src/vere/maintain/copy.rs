@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use crate::durable::{OWN_TEMPORARY, sync_dir};
+use crate::durable::{OWN_TEMPORARY, sync_ancestors, sync_dir};
 use crate::links;
 use crate::vere::Pier;
 use crate::vere::finding::Severity;
-use crate::vere::maintain::created::{NewDirs, Temporary, publish};
+use crate::vere::maintain::created::{NewDirs, Temporary, publish, refuse_existing};
 use crate::vere::maintain::error::{MaintainError, Refusal};
 use crate::vere::maintain::gaps::refuse_gaps;
 use crate::vere::maintain::overlap::{check_removals, check_target};
@@ -84,7 +84,7 @@ pub fn export_with(
     let _alone = lock_beside(&temporary, ids)?;
     if at(to, fs::exists(to))? {
         return if is_copy(from, to)? {
-            refuse_gaps(to, from).map(|()| Copied::default())
+            refuse_gaps(to, from).and_then(|()| finish_earlier(to))
         } else {
             Err(exists(to))
         };
@@ -154,11 +154,11 @@ pub fn import_with(
     let temporary = check_import(from, to)?;
     if at(&urb, fs::exists(&urb))? {
         let _lock = Pier::lock_new(to, ProcessIds::Honour)?;
-        // If a call was interrupted after its rename, only this is left to do.
+        // If a call was interrupted after its rename, its directory is left.
         if at(&temporary, fs::exists(&temporary))? {
             at(&temporary, remove(&temporary))?;
         }
-        return if is_copy(from, to)? { Ok(Copied::default()) } else { Err(exists(&urb)) };
+        return if is_copy(from, to)? { finish_earlier(&urb) } else { Err(exists(&urb)) };
     }
     let pier = Pier::open(from, Access::Read, ids)?;
     refuse_unknown(&pier.log_dir())?;
@@ -170,11 +170,17 @@ pub fn import_with(
     let mut new_dirs = NewDirs::default();
     at(to, new_dirs.create_all(to))?;
     let _lock = Pier::lock_new(to, ProcessIds::Honour)?;
+    refuse_existing(&urb)?;
     let _unfinished = at(&temporary, Temporary::create(&temporary))?;
     let copied = copy_all(from, &temporary, &mut begin)?;
     at(&urb, publish(&temporary.join(".urb"), &urb))?;
     new_dirs.keep();
     Ok(copied)
+}
+
+/// Makes the name of an earlier copy durable. Its call may have been killed between the rename and the sync.
+fn finish_earlier(path: &Path) -> Result<Copied, MaintainError> {
+    at(path, sync_ancestors(path)).map(|()| Copied::default())
 }
 
 /// Fails if a copy of the pier at `root` could lack events: the log is newer, or an epoch has no data file.

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use crate::vere::maintain::created::NewDirs;
-use crate::vere::maintain::error::{MaintainError, Refusal};
+use crate::vere::maintain::created::{NewDirs, refuse_existing};
+use crate::vere::maintain::error::MaintainError;
 use crate::vere::maintain::step::{Plan, Step, at};
 use crate::vere::meta::Identity;
 use crate::vere::pier::{Access, DiskVersion, LOG_DIR, Pier, SNAPSHOT_DIR};
@@ -53,8 +53,8 @@ impl EpochFormat {
 ///
 /// # Errors
 ///
-/// [`Refusal::Exists`] if there is a log, or another [`MaintainError`]. The directories that the call created are
-/// then removed.
+/// [`Refusal::Exists`](super::Refusal::Exists) if there is a log, or another [`MaintainError`]. The directories that the call created are
+/// then removed, unless the log is complete.
 ///
 /// # Examples
 ///
@@ -79,9 +79,7 @@ impl EpochFormat {
 /// ```
 pub fn create_pier(root: &Path, spec: &PierSpec) -> Result<Pier, MaintainError> {
     let log_dir = root.join(LOG_DIR);
-    if log_dir.exists() {
-        return Err(Refusal::Exists { path: log_dir }.into());
-    }
+    refuse_existing(&log_dir)?;
     let mut new_dirs = NewDirs::default();
     at(root, new_dirs.create_all(root))?;
     for dir in [".urb", ".urb/put", ".urb/get", SNAPSHOT_DIR] {
@@ -105,10 +103,15 @@ pub fn create_pier(root: &Path, spec: &PierSpec) -> Result<Pier, MaintainError> 
     } else {
         steps.push(make_data(&building, 1));
     }
-    steps.push(Step::Rename { from: building, to: log_dir });
+    steps.push(Step::Rename { from: building, to: log_dir.clone() });
     let pier = Pier::lock_new(root, ProcessIds::Honour)?;
-    Plan { steps, write: spec.write }.checked(&pier)?.run(&pier, |_| {})?;
-    new_dirs.keep();
+    let plan = Plan { steps, write: spec.write };
+    let created = refuse_existing(&log_dir).and_then(|()| plan.checked(&pier)?.run(&pier, |_| {}));
+    // After the rename, the log needs its directories even if the sync has failed.
+    if log_dir.exists() {
+        new_dirs.keep();
+    }
+    created?;
     drop(pier);
     Ok(Pier::open(root, Access::Write, ProcessIds::Honour)?)
 }

@@ -6,8 +6,9 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::durable::sync_dir;
-use crate::vere::maintain::step::{make_dir, parent, remove, rename};
+use crate::durable::sync_ancestors;
+use crate::vere::maintain::error::{MaintainError, Refusal};
+use crate::vere::maintain::step::{at, make_dir, remove, rename};
 
 /// Directories that did not exist before the command. Dropping the guard removes those that are empty.
 ///
@@ -25,13 +26,8 @@ impl NewDirs {
                 Err(_) if dir.is_dir() => {}
                 Err(error) => return Err(error),
             }
-            match sync_dir(parent(dir)) {
-                // A directory that may be written but not read cannot be opened for a sync.
-                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
-                synced => synced?,
-            }
         }
-        Ok(())
+        sync_ancestors(path)
     }
 
     /// Creates `path` for its owner alone, durably, unless it exists.
@@ -80,6 +76,11 @@ impl Drop for Temporary {
             let _removed = remove(&self.0);
         }
     }
+}
+
+/// Fails if `path` exists. Call it again under the lock, because another process may have been faster.
+pub(super) fn refuse_existing(path: &Path) -> Result<(), MaintainError> {
+    if at(path, fs::exists(path))? { Err(Refusal::Exists { path: path.to_owned() }.into()) } else { Ok(()) }
 }
 
 /// Gives the directory `from` the name `to`, which is unused. If that cannot be made durable, takes it back.

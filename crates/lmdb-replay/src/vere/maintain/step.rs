@@ -107,6 +107,11 @@ impl Plan {
     ///
     /// If a step writes to a data file, and `pier` was not opened with [`Access::Write`](crate::vere::Access::Write).
     pub fn run(&self, pier: &Pier, mut begin: impl FnMut(&Step)) -> Result<(), MaintainError> {
+        // The plan relies on the directory as it is, but a killed process may have left changes that are not durable.
+        let log_dir = pier.log_dir();
+        if log_dir.exists() {
+            at(&log_dir, sync_dir(&log_dir))?;
+        }
         // A plan renames or removes each directory that it creates. Those that are left are unfinished.
         let mut unfinished = Vec::new();
         let done = self.steps.iter().try_for_each(|step| {
@@ -257,6 +262,7 @@ fn link(from: &Path, to: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         linked => linked?,
     }
+    // In a migration, the text files that follow the link sync this directory too.
     sync_dir(parent(to))
 }
 

@@ -20,7 +20,7 @@ use crate::links;
 use crate::rock;
 use crate::vere::loss_record::LossRecord;
 use crate::vere::maintain::create::EpochFormat;
-use crate::vere::maintain::created::{NewDirs, Temporary, publish};
+use crate::vere::maintain::created::{NewDirs, Temporary, publish, refuse_existing};
 use crate::vere::maintain::error::{MaintainError, Refusal};
 use crate::vere::maintain::overlap::check_target;
 use crate::vere::maintain::step::{at, chopped_prefix, copy, make_dir};
@@ -91,9 +91,7 @@ pub fn salvage_with(
     ids: ProcessIds,
 ) -> Result<Salvaged, MaintainError> {
     let urb = to.join(".urb");
-    if at(&urb, fs::exists(&urb))? {
-        return Err(Refusal::Exists { path: urb }.into());
-    }
+    refuse_existing(&urb)?;
     let log_dir = from.join(LOG_DIR);
     if !at(&log_dir, links::is_dir(&log_dir))? {
         return Err(PierError::NoLog { path: log_dir }.into());
@@ -105,6 +103,7 @@ pub fn salvage_with(
     let mut new_dirs = NewDirs::default();
     at(to, new_dirs.create_all(to))?;
     let guard = lock::write(&to.join(LOCK_FILE), ProcessIds::Honour).map_err(PierError::from)?;
+    refuse_existing(&urb)?;
     let temporary = at(&building, Temporary::create(&building))?;
     for dir in ["put", "get", "log", "chk"] {
         let path = building.join(dir);
