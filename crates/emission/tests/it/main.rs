@@ -5,6 +5,7 @@ mod backlog;
 mod bounds;
 mod compat;
 mod defects;
+mod limits;
 mod load;
 mod log;
 mod model;

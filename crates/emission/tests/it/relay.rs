@@ -36,6 +36,21 @@ fn events_are_delivered_in_order_and_once() {
 }
 
 #[test]
+fn the_metrics_show_acknowledgements_unknown_clients_and_the_limits() {
+    let (mut log, id, mut relay) = connected(3);
+    deliveries(&mut relay, &mut log, 0);
+    log.ack(id, 1).unwrap();
+    deliveries(&mut relay, &mut log, 0);
+    relay.handle_reconnect(&log.outbox, &log.request(id, "stranger", 0), Tick::new(0)).unwrap();
+    let (metrics, limits) = (relay.metrics(&log.outbox), log.outbox.limits());
+    assert_eq!((metrics.acks, metrics.ack_lag_entries.sum(), metrics.reconnects.not_found), (1, 2, 1));
+    assert_eq!(
+        (metrics.pending_entries_max, metrics.pending_bytes_max),
+        (limits.entries_max, limits.bytes_max)
+    );
+}
+
+#[test]
 fn only_connected_clients_get_deliveries() {
     let mut log = Log::new();
     let id = log.subscribe("c", 7);

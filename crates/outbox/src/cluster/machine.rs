@@ -192,6 +192,7 @@ impl Machine {
         call: impl FnOnce(&mut Store) -> Result<T, Error> + Send + 'static,
     ) -> Stored<T> {
         let outcome = self.store.call(|store| {
+            // The node fails the store too, once openraft has stopped. This covers the calls until then.
             call(store).inspect_err(|error| match error {
                 Error::Stopped { .. } => store.fail(error.clone()),
                 error => store.fail(Error::Stopped { cause: error.chain() }),

@@ -30,6 +30,7 @@ impl Store {
     pub(crate) fn renew_anchor(&mut self) -> Result<(), Error> {
         let (directory, failed) = (&self.directory, |error| Error::io("write its file `anchor`", error));
         let _may_be_missing = fs::remove_file(directory.join(PARTIAL));
+        // The sync keeps the metadata of the empty file. Our disk models keep it with the directory entry.
         File::create(directory.join(PARTIAL)).and_then(|file| file.sync_all()).map_err(failed)?;
         let (old, new) =
             (stamp(directory, NAME).unwrap_or_default(), stamp(directory, PARTIAL).map_err(failed)?);

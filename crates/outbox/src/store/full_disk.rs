@@ -118,3 +118,88 @@ fn is_disk_full(error: &Error) -> bool {
 const NAME: &str = "reserve";
 /// About the most that one record adds to a snapshot.
 const GROWTH_BYTES: u64 = 256;
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::sync::Arc;
+
+    use tokio::sync::{Semaphore, oneshot};
+
+    use super::*;
+
+    const ISSUER: Issuer = Issuer { nonce: 1, backlog_bytes_max: u64::MAX };
+
+    /// A store with one event and its subscription.
+    fn open(is_replica: bool) -> (Store, tempfile::TempDir) {
+        let directory = tempfile::tempdir().unwrap();
+        let (mut store, _) = Store::open(directory.path().into(), 8 << 10, is_replica).unwrap();
+        let publish = Command::Publish { events: vec![("orders".into(), "order".into())], origin: None };
+        store.execute([publish, subscribe("billing")].iter(), ISSUER).unwrap();
+        (store, directory)
+    }
+
+    fn subscribe(name: &str) -> Command {
+        Command::Subscribe { topic: "orders".into(), name: name.into() }
+    }
+
+    #[test]
+    fn a_failed_store_refuses_each_call_and_removes_nothing() {
+        let (mut store, _directory) = open(false);
+        let token = store.backlog.newest("orders").unwrap();
+        let acknowledge = Command::Acknowledge { topic: "orders".into(), name: "billing".into(), token };
+        store.checkpoint_embedded().unwrap();
+        store.execute([acknowledge].iter(), ISSUER).unwrap();
+        store.fail(Error::Closed);
+        let first = store.wal.first_index();
+        let outcomes = [
+            store.execute([subscribe("audit")].iter(), ISSUER).map(drop),
+            store.execute_without_records(&[], ISSUER).map(drop),
+            store.check_token("orders", "billing", token),
+            store.connect("orders", "billing", None).map(drop),
+            store.checkpoint(&[]).map(drop),
+            store.checkpoint_embedded(),
+            store.backlog().map(drop),
+        ];
+        assert!(outcomes.iter().all(|outcome| matches!(outcome, Err(Error::Closed))), "{outcomes:?}");
+        assert_eq!(store.wal.first_index(), first);
+    }
+
+    #[test]
+    fn only_a_usable_store_seals_a_corrupt_segment() {
+        for has_failed in [false, true] {
+            let (mut store, directory) = open(true);
+            let path = directory.path().join("events/seg-00000000000000000001.wal");
+            let mut bytes = fs::read(&path).unwrap();
+            let at = bytes.windows(6).position(|window| window == b"orders").unwrap();
+            bytes[at] ^= 1;
+            fs::write(path, bytes).unwrap();
+            store.reader.read_one(store.backlog.newest("orders").unwrap().index()).unwrap_err();
+            if has_failed {
+                store.fail(Error::Closed);
+            }
+            store.contain_corruption().unwrap();
+            assert_eq!(store.wal.segment_count(), if has_failed { 1 } else { 2 });
+        }
+    }
+
+    #[test]
+    fn a_change_whose_snapshot_fails_has_no_effect() {
+        let (mut store, directory) = open(false);
+        fs::create_dir(directory.path().join("snapshot.partial")).unwrap();
+        let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+        let request = Request { command: subscribe("audit"), reply: oneshot::channel().0, _permit: permit };
+        store.execute_without_records(&[request], ISSUER).unwrap_err();
+        assert!(store.backlog().unwrap().cursor("orders", "audit").is_none());
+    }
+
+    /// After a power cut, a snapshot that is newer than its log would be refused. The prune syncs only afterwards.
+    #[test]
+    fn the_log_of_a_replica_is_durable_before_its_snapshot() {
+        let (mut store, directory) = open(true);
+        assert!(store.wal.has_unsynced());
+        fs::create_dir(directory.path().join("snapshot.partial")).unwrap();
+        store.checkpoint(&[]).unwrap_err();
+        assert!(!store.wal.has_unsynced());
+    }
+}

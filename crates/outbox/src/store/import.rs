@@ -48,6 +48,7 @@ impl Marker {
         if let Err(fs::TryLockError::WouldBlock) = file.try_lock() {
             return Err(unusable("another restore into it is running"));
         }
+        // The file is empty, so our disk models show only the effect of the second sync.
         file.sync_all().and_then(|()| sync_directory(directory)).map_err(failed)?;
         for parent in directory.ancestors().skip(1) {
             let _may_not_be_readable = sync_directory(parent);

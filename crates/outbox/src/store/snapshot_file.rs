@@ -29,7 +29,8 @@ pub(super) fn write(directory: &Path, log: LogId, metadata: &[u8], state: &[u8])
 /// Returns the metadata, the backlog and the file's size. The file is durable on return.
 pub(super) fn read(directory: &Path, log: LogId) -> Result<Option<(Vec<u8>, Backlog, usize)>, Error> {
     let path = directory.join(NAME);
-    // A killed process may have left a rename that is not durable. A prune must not rely on it.
+    // A killed process may have left a rename that is not durable. A prune must not rely on it. Opening the log syncs
+    // this directory too, but a reload after a failed write opens no log.
     let bytes = match fs::read(&path).and_then(|bytes| sync_directory(directory).map(|()| bytes)) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -120,6 +120,7 @@ fn serve(mut store: Store, jobs: &mpsc::Receiver<Job>, issuer: Issuer) {
         }
         match next {
             Some(Job::Call(call)) => call(&mut store),
+            // Each subscription keeps the outbox alive, so none is left to notice this failure.
             Some(_) => return store.fail(Error::Closed),
             None => {}
         }

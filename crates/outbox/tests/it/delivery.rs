@@ -87,6 +87,15 @@ async fn a_full_backlog_names_its_cause_and_accepts_events_after_an_acknowledgem
 }
 
 #[tokio::test]
+async fn a_call_may_reach_each_limit() {
+    let directory = tempdir().unwrap();
+    assert!(Outbox::open_with(directory.path(), small().publish_bytes_max((8 << 20) + 1)).await.is_err());
+    let outbox = Outbox::open_with(directory.path(), small().publish_bytes_max(8 << 20)).await.unwrap();
+    outbox.publish_batch(vec![("a", vec![1; 2 << 10]); 4096], None).await.unwrap();
+    assert!(outbox.publish("a", vec![1; (8 << 20) + 1]).await.is_err());
+}
+
+#[tokio::test]
 async fn invalid_calls_change_nothing() {
     let directory = tempdir().unwrap();
     let outbox = Outbox::open_with(directory.path(), small().publish_bytes_max(500)).await.unwrap();

@@ -69,11 +69,16 @@ async fn mismatched_files_are_refused() {
     process(&new, 101..=300).await;
     process(&other, 1..=100).await;
     let snapshot = broken.join("snapshot");
-    let cases: [(&str, &dyn Fn()); 7] = [
+    let cases: [(&str, &dyn Fn()); 8] = [
         ("is corrupt", &|| fs::write(&snapshot, "").unwrap()),
         ("is corrupt", &|| {
             let mut bytes = fs::read(&snapshot).unwrap();
             bytes[60] ^= 1;
+            fs::write(&snapshot, bytes).unwrap();
+        }),
+        ("is corrupt", &|| {
+            let mut bytes = fs::read(&snapshot).unwrap();
+            *bytes.last_mut().unwrap() ^= 1;
             fs::write(&snapshot, bytes).unwrap();
         }),
         ("snapshot is missing", &|| fs::remove_file(&snapshot).unwrap()),
@@ -120,6 +125,7 @@ async fn nothing_is_confirmed_after_the_directory_is_removed() {
     fs::create_dir_all(directory.join("events")).unwrap();
     let error = outbox.publish("orders", "lost").await.unwrap_err().to_string();
     assert!(error.contains("was removed"), "{error}");
+    outbox.metrics().await.unwrap_err();
 }
 
 #[tokio::test]

@@ -6,6 +6,8 @@ mod delivery;
 mod files;
 mod forks;
 mod inspection;
+#[cfg(target_os = "linux")]
+mod power;
 mod salvage;
 
 use std::fs;

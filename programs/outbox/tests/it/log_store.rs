@@ -2,6 +2,7 @@
 #![expect(clippy::result_large_err, reason = "openraft defines the error type")]
 
 use std::io::{self, Cursor};
+use std::path::Path;
 
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine};
 use openraft::testing::{StoreBuilder, Suite, blank_ent, log_id};
@@ -9,8 +10,12 @@ use openraft::{
     BasicNode, Entry, EntryPayload, LogId, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError,
     StoredMembership, Vote,
 };
-use samestep_wal::{OpenraftStore, Options};
+use samestep_test_support::child;
+use samestep_test_support::power::{self, Writer};
+use samestep_wal::{CommitPolicy, OpenraftStore, Options};
 use tempfile::TempDir;
+
+use crate::site::block_on;
 
 openraft::declare_raft_types!(Types);
 
@@ -110,4 +115,35 @@ async fn the_vote_and_the_log_survive_a_restart_and_a_closed_gate_prevents_a_pur
         assert_eq!(store.read_vote().await?, Some(Vote::new(7, 2)));
     }
     Ok(())
+}
+
+#[test]
+fn an_append_and_a_vote_are_durable_under_any_commit_policy() {
+    let open = async |root: &Path| {
+        let options = Options::create(samestep_wal::LogId::new([1; 16])).segment_bytes(8 << 10);
+        OpenraftStore::<Types>::open(root.join("log"), options.commit(CommitPolicy::NoSync)).await
+    };
+    child::enter(|| {
+        block_on(async {
+            let work = async {
+                let mut store = open("".as_ref()).await?;
+                store.save_vote(&Vote::new(7, 2)).await?;
+                if store.get_log_state().await?.last_log_id.is_none() {
+                    store.blocking_append([blank_ent(1, 1, 0)]).await?;
+                }
+                std::mem::forget(store);
+                Ok::<_, Box<dyn std::error::Error>>(())
+            };
+            power::exit_on_error(work.await);
+        });
+    });
+    let result = &|root: &Path| {
+        block_on(async {
+            let mut store = open(root).await.unwrap();
+            assert_eq!(store.read_vote().await.unwrap(), Some(Vote::new(7, 2)));
+            assert_eq!(store.get_log_state().await.unwrap().last_log_id, Some(log_id(1, 1, 0)));
+        });
+    };
+    Writer { command: &child::command, check_intact: &|_| {}, result, refusals: &["Locked"] }
+        .sweep(power::scratch().path());
 }

@@ -30,8 +30,8 @@ pub(crate) fn simulate_on_disk(capacity_bytes: u64, main: fn()) {
     assert!(report.is_ok(), "{}", report.text());
 }
 
-pub(crate) fn block_on(scenario: impl Future<Output = ()>) {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(scenario);
+pub(crate) fn block_on<T>(scenario: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(scenario)
 }
 
 /// The nodes of a cluster. The directory of each is named after its id.
