@@ -66,7 +66,7 @@ impl<S: StorageProvider> AsyncWal<S> {
     }
 }
 
-pub(super) async fn read_entries<S: StorageProvider>(
+async fn read_entries<S: StorageProvider>(
     mut entries: Entries,
     mut disk: ProviderDisk<S>,
 ) -> Result<Vec<Entry>, ReadError> {

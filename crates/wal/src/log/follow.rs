@@ -118,6 +118,11 @@ impl Follow {
         self.next
     }
 
+    /// Replaces the cursor, after the driver has closed its file and dropped its operation. No entry is skipped.
+    pub(crate) fn reset_cursor(&mut self, log: &Log) {
+        self.cursor = Cursor::new(log.spans(self.next.max(log.live_first()))).parking();
+    }
+
     /// The cursor that needs the operations of [`Self::seek`].
     pub(crate) fn cursor_mut(&mut self) -> &mut Cursor {
         &mut self.cursor

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::future::poll_fn;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
@@ -40,6 +41,24 @@ async fn spend_budget(world: &MemoryProviders) {
         Poll::Ready(())
     })
     .await;
+}
+
+/// Polls `call` once, with a budget for only `steps` operations.
+async fn poll_with_budget<F: Future>(
+    world: &MemoryProviders,
+    steps: usize,
+    call: Pin<&mut F>,
+) -> Poll<F::Output> {
+    let spend = |steps_max| {
+        poll_fn(move |cx| {
+            Poll::Ready((0..steps_max).take_while(|_| world.storage().poll_budget(cx).is_ready()).count())
+        })
+    };
+    world.task().yield_now().await;
+    let budget = spend(usize::MAX).await;
+    world.task().yield_now().await;
+    spend(budget - steps).await;
+    poll_once(call).await
 }
 
 #[test]
@@ -217,6 +236,116 @@ fn calls_that_never_wait_spend_the_budget() {
         spend_budget(&world).await;
         assert!(poll_once(pin!(follower.next_entry())).await.is_pending());
     });
+}
+
+#[test]
+fn a_prune_frees_the_space_of_segments_that_readers_have_open() {
+    // Each reader stops after this many steps: in each of its operations, and at last after its first entry.
+    for steps in 0..8 {
+        let world = MemoryWorld::new(1);
+        world.disk().set_capacity(160 << 10);
+        world.block_on(|world| async move {
+            let wal = open(&world, small().segment_bytes(64 << 10)).await.unwrap();
+            let record = vec![7; 10_000];
+            while wal.append(&record).await.is_ok() {}
+            let last = wal.indices().end.previous().unwrap();
+            let (mut idle, mut kept) = (wal.follow(FIRST), wal.follow(FIRST));
+            idle.next_entry().await.unwrap();
+            let mut follow = pin!(kept.next_entry());
+            let mut pruned = pin!(wal.entries(wal.indices(), 1));
+            let mut live = pin!(wal.entries(last..wal.indices().end, 1));
+            let is_following = poll_with_budget(&world, steps, follow.as_mut()).await.is_pending();
+            let is_reading = poll_with_budget(&world, steps, pruned.as_mut()).await.is_pending();
+            let live_read = poll_with_budget(&world, steps, live.as_mut()).await;
+
+            wal.prune_through(last.previous().unwrap()).await.unwrap();
+            wal.append(&record).await.unwrap();
+            let is_pruned = |outcome| matches!(outcome, Err(Error::Follow(FollowError::Pruned { .. })));
+            assert!(is_pruned(idle.next_entry().await));
+            assert!(!is_following || is_pruned(follow.await));
+            assert!(!is_reading || matches!(pruned.await, Err(ReadError::Pruned { first }) if first == last));
+            let entries = if let Poll::Ready(entries) = live_read { entries } else { live.await };
+            assert_eq!(entries.unwrap()[0].index, last);
+        });
+    }
+}
+
+#[test]
+fn a_follower_at_the_end_of_a_pruned_segment_frees_it_and_continues() {
+    let world = MemoryWorld::new(1);
+    world.disk().set_capacity(160 << 10);
+    world.block_on(|world| async move {
+        let wal = open(&world, small().segment_bytes(64 << 10)).await.unwrap();
+        // Each record has a segment of its own.
+        let record = vec![7; 60_000];
+        let mut follower = wal.follow(FIRST);
+        wal.append(&record).await.unwrap();
+        assert_eq!(follower.next_entry().await.unwrap().index, FIRST);
+        let second = wal.append(&record).await.unwrap();
+        wal.prune_through(FIRST).await.unwrap();
+        wal.append(&record).await.unwrap();
+        assert_eq!(follower.next_entry().await.unwrap().index, second);
+    });
+}
+
+#[test]
+fn a_wrong_index_is_reported_once_the_earlier_entries_are_durable() {
+    for is_behind_a_call in [false, true] {
+        for fault in [None, Some((0, ErrorKind::StorageFull)), Some((1, ErrorKind::Other))] {
+            let world = MemoryWorld::new(1);
+            let disk = world.disk().clone();
+            world.block_on(|world| async move {
+                let wal = open(&world, small()).await.unwrap();
+                let record = NewRecord::new(b"job").with_index(FIRST);
+                assert!(poll_once(pin!(wal.append(record))).await.is_pending());
+                let mut state =
+                    pin!(wal.put_state(1, StateRecord { index: FIRST, aux: 0, payload: Vec::new() }));
+                if is_behind_a_call {
+                    assert!(poll_once(state.as_mut()).await.is_pending());
+                }
+                // The first change of the disk is the write, and the second is the sync.
+                if let Some((count, kind)) = fault {
+                    disk.fail_after(count, kind);
+                }
+                let changes = disk.change_count();
+                let error = wal.append(record).await.unwrap_err();
+                match fault {
+                    None => {
+                        assert!(matches!(error, Error::Append(AppendError::Index { .. })), "{error}");
+                        assert_eq!(disk.change_count(), changes + 2);
+                    }
+                    Some((_, ErrorKind::StorageFull)) => {
+                        assert!(error.is_no_space(), "{error}");
+                        assert_eq!(wal.append(record).await.unwrap(), FIRST);
+                    }
+                    Some(_) => assert!(error.is_poisoned(), "{error}"),
+                }
+            });
+        }
+    }
+}
+
+#[test]
+fn dropping_the_last_handle_ends_followers_and_unlocks_the_log() {
+    // With enough yields, the task is writing the second entry or has written it.
+    for yields in 0..4 {
+        MemoryWorld::new(1).block_on(|world| async move {
+            let wal = open(&world, small()).await.unwrap();
+            wal.append(b"first").await.unwrap();
+            let (mut idle, mut waiting) = (wal.follow(FIRST), wal.follow(Index::new(3)));
+            let waiting = world.task().spawn("follower", async move { waiting.next_entry().await });
+            drop(wal.clone());
+            world.task().yield_now().await;
+            assert!(poll_once(pin!(wal.append(b"second"))).await.is_pending());
+            for _ in 0..yields {
+                world.task().yield_now().await;
+            }
+            drop(wal);
+            assert!(matches!(waiting.await.unwrap(), Err(Error::Sync(SyncError::Closed))));
+            assert_eq!(payloads(&open(&world, small()).await.unwrap()).await[0], b"first");
+            assert!(matches!(idle.next_entry().await, Err(Error::Sync(SyncError::Closed))));
+        });
+    }
 }
 
 /// Spawns one task, whose future the test can drop.

@@ -1,16 +1,14 @@
 //! A follower that waits for the durable entries of a shared log.
 
 use std::fmt;
-use std::io;
-use std::pin::Pin;
 use std::rc::Rc;
 
 use samestep_provider_traits::StorageProvider;
 use samestep_replay_traits::Index;
 
+use super::readers::{Evicted, Reader};
 use super::shared::Shared;
 use super::state::State;
-use crate::disk::provider::ProviderDisk;
 use crate::error::{Error, SyncError};
 use crate::log::follow::Follow;
 use crate::op::Op;
@@ -21,13 +19,8 @@ use crate::record::Entry;
 pub struct LocalFollower<S: StorageProvider> {
     shared: Rc<Shared<S>>,
     follow: Follow,
-    /// `None` while an operation is in flight.
-    disk: Option<ProviderDisk<S>>,
-    /// The operation in flight belongs to the follower, so that the next call continues after a dropped one.
-    in_flight: Option<Pin<Box<dyn Future<Output = Completion<S>>>>>,
+    reader: Reader<S>,
 }
-
-type Completion<S> = (ProviderDisk<S>, (Op, io::Result<u64>));
 
 enum Step {
     Perform(Op),
@@ -43,7 +36,7 @@ impl<S: StorageProvider> fmt::Debug for LocalFollower<S> {
 impl<S: StorageProvider> LocalFollower<S> {
     pub(super) fn new(shared: Rc<Shared<S>>, from: Index) -> Self {
         let follow = Follow::exact(&shared.state().log, from);
-        Self { follow, disk: Some(shared.reader()), in_flight: None, shared }
+        Self { follow, reader: Reader::new(&shared), shared }
     }
 
     /// Returns the next entry, once it is durable. If the future is dropped, no entry is skipped.
@@ -51,25 +44,19 @@ impl<S: StorageProvider> LocalFollower<S> {
     /// # Errors
     ///
     /// [`Error::Follow`] if the next entry is pruned or unreadable, and once if entries that were returned are
-    /// truncated. [`Error::Sync`] if the log is closed, and after the last durable entry of a poisoned log.
+    /// truncated. [`Error::Sync`] if the log is closed or its last handle is dropped, and after the last durable entry
+    /// of a poisoned log.
     pub async fn next_entry(&mut self) -> Result<Entry, Error> {
         self.shared.enter().await.map_err(SyncError::from)?;
         loop {
-            if let Some(in_flight) = &mut self.in_flight {
-                let (disk, (op, outcome)) = in_flight.await;
-                self.in_flight = None;
-                self.disk = Some(disk);
-                self.follow.handle_completion(op, outcome)?;
+            match self.reader.complete().await {
+                Ok(Some((op, outcome))) => self.follow.handle_completion(op, outcome)?,
+                Ok(None) => {}
+                Err(Evicted) => self.follow.reset_cursor(&self.shared.state().log),
             }
             match self.shared.until(|state| next_step(&mut self.follow, state).transpose()).await? {
                 Step::Return(entry) => return Ok(entry),
-                Step::Perform(op) => {
-                    let mut disk = self.disk.take().expect("no operation must be in flight");
-                    self.in_flight = Some(Box::pin(async move {
-                        let completion = disk.perform(op).await;
-                        (disk, completion)
-                    }));
-                }
+                Step::Perform(op) => self.reader.start(op),
             }
         }
     }

@@ -12,9 +12,8 @@ use samestep_provider_traits::{StorageProvider, TaskProvider};
 use samestep_replay_traits::Index;
 
 use crate::async_wal::AsyncWal;
-use crate::async_wal::reads::read_entries;
 use crate::disk::provider::ProviderDisk;
-use crate::error::{AppendError, Error, OpenError, PruneError, ReadError, SyncError, TruncateError};
+use crate::error::{AppendError, Error, Failure, OpenError, PruneError, ReadError, SyncError, TruncateError};
 use crate::log::range::Entries;
 use crate::options::{CommitPolicy, Options};
 use crate::read::segment_index::StateRecord;
@@ -22,17 +21,19 @@ use crate::record::{Entry, NewRecord};
 use crate::recovery::report::RecoveryReport;
 
 mod follower;
+mod readers;
 mod shared;
 mod state;
 mod task;
 
 pub use follower::LocalFollower;
+use readers::Reader;
 use shared::Shared;
-use state::{Change, Exclusive, Request};
+use state::{Change, Exclusive, Request, State};
 
 /// A handle to an open log that the tasks of one thread share, on any [`StorageProvider`]. Clones are handles to the
 /// same log. It writes the same files as [`Wal`](crate::Wal), and has the calls of [`SendWal`](crate::SendWal), except
-/// for `run`.
+/// for `run` and `metrics`.
 ///
 /// ```
 /// use samestep_memory_providers::MemoryWorld;
@@ -66,16 +67,25 @@ use state::{Change, Exclusive, Request};
 /// Changes take effect in the order in which their futures are first polled. Each change is durable on return, under
 /// every [`CommitPolicy`]. Concurrent appends and state records form a *group*, which shares one write and one sync.
 /// The next group fills while one is on the disk. Reads and followers return only durable entries, and delay no change.
-/// A prune or a truncation waits for the changes before it, and later changes wait for it.
+/// A prune or a truncation waits for the changes before it, and later changes wait for it. To wait for all earlier
+/// appends without a change, track the highest index that an append has returned, as the example `durable-kv` does, or
+/// read the last entry of [`Self::indices`] with [`Self::entries`].
 ///
-/// If a sync fails, each change of its group and all later ones return `Poisoned`. If the disk is full, all changes
-/// that are not written yet return `NoSpace`. They are removed, and the log stays usable.
+/// If a sync fails, each change of its group and all later ones return `Poisoned`. So does a write beyond
+/// `RLIMIT_FSIZE` (`EFBIG`). If the disk is full, the refused change and the unwritten changes that have joined a group
+/// return `NoSpace`. They are removed, and the log stays usable. An append that was still waiting behind them can
+/// succeed, so records that depend on each other need one batch, or [`NewRecord::with_index`].
 ///
 /// # Timeouts and dropped futures
 ///
 /// Any future may be dropped, or kept and never polled again. Its change then happens wholly or not at all, and no
 /// other call is affected. So after a timeout, the record may still become durable, and a retry may append it twice.
 /// To prevent that, put a request id into the record, or give it a required index with [`NewRecord::with_index`].
+/// A dropped append that has not joined a group yet is cancelled.
+///
+/// An append returns [`AppendError::Index`] only once the log's entries before `expected` are durable. If they are
+/// removed or their sync fails, it returns that failure instead. The entry at the required index may be that of another
+/// task: if several tasks append, read the entry before you confirm a retry.
 ///
 /// # Memory
 ///
@@ -89,15 +99,27 @@ use state::{Change, Exclusive, Request};
 /// exactly. It ignores [`Options::prepares_segments`] and [`Options::slow_sync`]. If the task is cancelled, for example
 /// because its runtime ends, each change returns `Poisoned`.
 ///
-/// Dropping the last handle or follower loses no change that has returned `Ok`. If the task is writing, it finishes
-/// first, and the log stays locked until then. To open the log again at once, call [`Self::close`].
+/// Dropping the last handle loses no change that has returned `Ok`. If the task is writing, it finishes first, and the
+/// log stays locked until then. To open the log again at once, call [`Self::close`].
+/// Followers do not keep the log open. As after `close`, they return `Closed`, even if they have not read all entries.
 pub struct LocalWal<S: StorageProvider> {
     shared: Rc<Shared<S>>,
 }
 
 impl<S: StorageProvider> Clone for LocalWal<S> {
     fn clone(&self) -> Self {
+        self.shared.update(State::add_handle);
         Self { shared: Rc::clone(&self.shared) }
+    }
+}
+
+impl<S: StorageProvider> Drop for LocalWal<S> {
+    fn drop(&mut self) {
+        self.shared.update(State::remove_handle);
+        // A busy task has taken the files and the lock, and ends the log after its last job.
+        if !self.shared.state().has_handles() && self.shared.disk.take().is_some() {
+            self.shared.update(|state| state.stop(&Failure::Closed));
+        }
     }
 }
 
@@ -171,7 +193,9 @@ impl<S: StorageProvider> LocalWal<S> {
         self.shared.call(|state| state.enqueue(request)).await.map_err(TruncateError::from)?.map(drop)
     }
 
-    /// Removes the entries up to and including `index`, like [`AsyncWal::prune_through`].
+    /// Removes the entries up to and including `index`, like [`AsyncWal::prune_through`]. Reads and followers do
+    /// not keep the space of a removed segment, even if they are idle: the log closes their files. Those that still
+    /// need a removed entry return `Pruned`.
     ///
     /// # Errors
     ///
@@ -190,19 +214,33 @@ impl<S: StorageProvider> LocalWal<S> {
     /// See [`ReadError`]. The call fails if the range is not wholly in the log, or if an entry is corrupt.
     pub async fn entries(&self, range: Range<Index>, bytes_max: u64) -> Result<Vec<Entry>, ReadError> {
         self.shared.enter().await?;
-        let entries = self.shared.until(|state| {
-            let (log, durable_next) = (&state.log, state.log.durable_next());
-            if state.is_closed() {
-                return Some(Err(ReadError::Closed));
+        let reader = Reader::new(&self.shared);
+        'read: loop {
+            let entries = self.shared.until(|state| {
+                let (log, durable_next) = (&state.log, state.log.durable_next());
+                if state.is_closed() {
+                    return Some(Err(ReadError::Closed));
+                }
+                let is_in_flight = durable_next < range.end && range.end <= log.next_index();
+                (!is_in_flight).then(|| Entries::new(log, range.clone(), durable_next, bytes_max))
+            });
+            let mut entries = entries.await?;
+            loop {
+                while let Some(op) = entries.seek()? {
+                    reader.start(op);
+                    // After an eviction, the next attempt finds out whether the range is still in the log.
+                    let Ok(Some((op, outcome))) = reader.complete().await else { continue 'read };
+                    entries.cursor.handle_completion(op, outcome)?;
+                }
+                if !entries.take()? {
+                    return Ok(entries.into_found());
+                }
             }
-            let is_in_flight = durable_next < range.end && range.end <= log.next_index();
-            (!is_in_flight).then(|| Entries::new(log, range.clone(), durable_next, bytes_max))
-        });
-        read_entries(entries.await?, self.shared.reader()).await
+        }
     }
 
     /// Returns a follower of the durable entries from `from` on. To replay the whole log, start at
-    /// `indices().start`.
+    /// `indices().start`. If `from` is pruned, the follower returns `Pruned`.
     pub fn follow(&self, from: Index) -> LocalFollower<S> {
         LocalFollower::new(Rc::clone(&self.shared), from)
     }

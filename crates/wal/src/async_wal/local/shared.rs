@@ -7,6 +7,7 @@ use std::task::{Poll, Waker};
 
 use samestep_provider_traits::StorageProvider;
 
+use super::readers::Readers;
 use super::state::{Outcome, Reply, State, Submitted};
 use crate::disk::provider::ProviderDisk;
 use crate::error::Failure;
@@ -16,6 +17,7 @@ pub(super) struct Shared<S: StorageProvider> {
     state: RefCell<State>,
     /// The open files and the lock. The log's task takes them while it works.
     pub(super) disk: Cell<Option<ProviderDisk<S>>>,
+    pub(super) readers: Readers<S>,
     /// The same directory, without open files.
     directory: ProviderDisk<S>,
 }
@@ -35,7 +37,12 @@ struct Watcher<'a, S: StorageProvider> {
 
 impl<S: StorageProvider> Shared<S> {
     pub(super) fn new(log: Log, disk: ProviderDisk<S>) -> Self {
-        Self { state: RefCell::new(State::new(log)), directory: disk.reader(), disk: Cell::new(Some(disk)) }
+        Self {
+            state: RefCell::new(State::new(log)),
+            readers: Readers::new(),
+            directory: disk.reader(),
+            disk: Cell::new(Some(disk)),
+        }
     }
 
     pub(super) fn state(&self) -> Ref<'_, State> {
@@ -43,7 +50,7 @@ impl<S: StorageProvider> Shared<S> {
     }
 
     /// A handle to the directory, for the files of one reader.
-    pub(super) fn reader(&self) -> ProviderDisk<S> {
+    pub(super) fn directory(&self) -> ProviderDisk<S> {
         self.directory.reader()
     }
 

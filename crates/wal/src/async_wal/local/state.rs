@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `waiting`: it has its position, and a copy of its records | the call is removed |
 //! | `staged`: its frames are in the core | the change continues |
+//! | `refused`: its error waits for the staged entries | the call is removed |
 //! | `exclusive`: the log's task performs it alone | the change continues |
 
 use std::cell::Cell;
@@ -27,7 +28,12 @@ pub(super) struct State {
     waiting: BTreeMap<u64, (Request, Rc<Reply>)>,
     /// The changes that are not durable yet, oldest first.
     staged: VecDeque<Staged>,
+    /// The appends with a wrong index, by their positions. Their error names the next index, which tells a retry that
+    /// its first try is in the log. So the error shares the fate of the last change that was staged before it.
+    refused: BTreeMap<u64, Refused>,
     exclusive: Option<Rc<Reply>>,
+    /// Number of [`LocalWal`](super::LocalWal) values. Followers do not count.
+    handles: usize,
     /// The answer to all calls, once the log's task has ended.
     end: Option<Failure>,
     last_key: u64,
@@ -97,6 +103,13 @@ struct Staged {
     reply: Rc<Reply>,
 }
 
+struct Refused {
+    /// The error is true once the log is durable up to here.
+    end: Lsn,
+    error: AppendError,
+    reply: Rc<Reply>,
+}
+
 /// The side of the callers.
 impl State {
     pub(super) fn new(log: Log) -> Self {
@@ -104,7 +117,9 @@ impl State {
             log,
             waiting: BTreeMap::new(),
             staged: VecDeque::new(),
+            refused: BTreeMap::new(),
             exclusive: None,
+            handles: 1,
             end: None,
             last_key: 0,
             idle_task: None,
@@ -126,7 +141,14 @@ impl State {
                     self.woken.extend(self.idle_task.take());
                     return Submitted::Accepted { reply, position: None };
                 }
-                Err(StageError::Append(error)) => return Submitted::Refused(Ok(Err(error.into()))),
+                Err(StageError::Append(error)) => {
+                    let Some(end) = self.awaited_end(&error) else {
+                        return Submitted::Refused(Ok(Err(error.into())));
+                    };
+                    let (position, reply) = (self.next_key(), Rc::<Reply>::default());
+                    self.refused.insert(position, Refused { end, error, reply: Rc::clone(&reply) });
+                    return Submitted::Accepted { reply, position: Some(position) };
+                }
                 Err(StageError::Full) => {}
             }
         }
@@ -154,6 +176,23 @@ impl State {
     /// Removes the call at `position`, if it still waits.
     pub(super) fn cancel(&mut self, position: u64) {
         self.waiting.remove(&position);
+        self.refused.remove(&position);
+    }
+
+    pub(super) fn add_handle(&mut self) {
+        self.handles += 1;
+    }
+
+    /// After the last handle, wakes the idle task so that it ends.
+    pub(super) fn remove_handle(&mut self) {
+        self.handles -= 1;
+        if !self.has_handles() {
+            self.woken.extend(self.idle_task.take());
+        }
+    }
+
+    pub(super) fn has_handles(&self) -> bool {
+        self.handles > 0
     }
 
     /// A number above all earlier ones, for a position or a watcher.
@@ -208,7 +247,11 @@ impl State {
                     self.push_staged(first, reply);
                 }
                 Err(StageError::Append(error)) => {
-                    front.remove().1.send(Ok(Err(error.into())), &mut self.woken);
+                    let (position, (_, reply)) = front.remove_entry();
+                    match self.awaited_end(&error) {
+                        Some(end) => drop(self.refused.insert(position, Refused { end, error, reply })),
+                        None => reply.send(Ok(Err(error.into())), &mut self.woken),
+                    }
                 }
                 Err(StageError::Full) => return,
             }
@@ -228,12 +271,16 @@ impl State {
         for change in self.staged.drain(..count) {
             change.reply.send(Ok(Ok(change.first)), &mut self.woken);
         }
+        self.answer_refused(|refused| {
+            (refused.end <= durable).then(|| Ok(Err(refused.error.clone().into())))
+        });
         if let Err(failure) = &completed {
             let kept_end = if failure.is_retryable() { self.log.end_watermark() } else { durable };
             let kept = self.staged.partition_point(|change| change.end <= kept_end);
             for change in self.staged.drain(kept..) {
                 change.reply.send(Err(failure.clone()), &mut self.woken);
             }
+            self.answer_refused(|refused| (refused.end > kept_end).then(|| Err(failure.clone())));
         }
         self.wake_watchers();
         completed
@@ -267,7 +314,24 @@ impl State {
         for reply in staged.chain(self.exclusive.take()).chain(waiting) {
             reply.send(Err(failure.clone()), &mut self.woken);
         }
+        self.answer_refused(|_| Some(Err(failure.clone())));
         self.wake_watchers();
+    }
+
+    /// The LSN that must be durable before a caller gets `error`, if it has to wait.
+    fn awaited_end(&self, error: &AppendError) -> Option<Lsn> {
+        let waits =
+            matches!(error, AppendError::Index { .. }) && self.log.durable_next() < self.log.next_index();
+        self.staged.back().filter(|_| waits).map(|change| change.end)
+    }
+
+    /// Answers each refused call for which `outcome` returns a value.
+    fn answer_refused(&mut self, outcome: impl Fn(&Refused) -> Option<Outcome>) {
+        self.refused.retain(|_, refused| {
+            let Some(outcome) = outcome(refused) else { return true };
+            refused.reply.send(outcome, &mut self.woken);
+            false
+        });
     }
 
     fn push_staged(&mut self, first: Index, reply: Rc<Reply>) {
@@ -276,13 +340,6 @@ impl State {
 
     fn wake_watchers(&mut self) {
         self.woken.extend(std::mem::take(&mut self.watchers).into_values());
-    }
-}
-
-/// The idle task does not keep the log alive, and ends with it.
-impl Drop for State {
-    fn drop(&mut self) {
-        self.idle_task.take().into_iter().for_each(Waker::wake);
     }
 }
 

@@ -15,7 +15,7 @@ use crate::format::to_u64;
 use crate::log::Log;
 use crate::op::Op;
 
-/// The task's reference to the log. It is weak, so that dropping the last handle of an idle log unlocks it at once.
+/// The task's reference to the log. It is weak, so that an idle task does not keep the log in memory.
 struct Owner<S: StorageProvider>(Weak<Shared<S>>);
 
 /// The task while it has jobs.
@@ -38,7 +38,7 @@ pub(super) fn run<S: StorageProvider, T: TaskProvider>(
             while let Some(job) = shared.update(State::next_job) {
                 worker.perform_job(job, &tasks).await;
             }
-            if shared.state().is_closed() {
+            if shared.state().is_closed() || !shared.state().has_handles() {
                 return;
             }
             shared.disk.set(Some(worker.disk));
@@ -49,7 +49,7 @@ pub(super) fn run<S: StorageProvider, T: TaskProvider>(
 impl<S: StorageProvider> Owner<S> {
     /// Waits for a call. Returns `None` if the log has no handles any more.
     async fn next_calls(&self) -> Option<Rc<Shared<S>>> {
-        poll_fn(|cx| match self.0.upgrade() {
+        poll_fn(|cx| match self.0.upgrade().filter(|shared| !shared.state().is_closed()) {
             Some(shared) => shared.update(|state| state.poll_calls(cx)).map(|()| Some(shared)),
             None => Poll::Ready(None),
         })
@@ -60,11 +60,17 @@ impl<S: StorageProvider> Owner<S> {
 /// If the task is cancelled or panics, its callers get an error instead of waiting.
 impl<S: StorageProvider> Drop for Owner<S> {
     fn drop(&mut self) {
-        let Some(shared) = self.0.upgrade().filter(|shared| !shared.state().is_closed()) else { return };
+        let Some(shared) = self.0.upgrade() else { return };
         shared.disk.set(None);
+        // The log may now be opened again, and pruned.
+        shared.readers.evict(|_| true);
         shared.update(|state| {
-            state.log.poison_by_ended_task();
-            state.stop(&state.log.check_poison().expect_err("the log must be poisoned"));
+            if !state.has_handles() {
+                state.stop(&Failure::Closed);
+            } else if !state.is_closed() {
+                state.log.poison_by_ended_task();
+                state.stop(&state.log.check_poison().expect_err("the log must be poisoned"));
+            }
         });
     }
 }
@@ -176,6 +182,10 @@ impl<S: StorageProvider> Worker<'_, S> {
             }
             op => self.disk.perform(op).await,
         };
+        // Only after the removal, no reader can open the file again.
+        if let Op::Remove { file: removed } = op {
+            self.shared.readers.evict(|file| file == removed);
+        }
         self.shared.update(|state| state.handle_completion(op, outcome))
     }
 }
