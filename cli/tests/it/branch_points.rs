@@ -95,9 +95,13 @@ fn the_sweep_finds_a_late_worker_among_idle_threads_and_before_the_branch_point(
     let own = r#"load("test_a.py"); libraries(0);"#;
     let idle =
         "for (int i = 0; i < 20; i++) { pthread_t it; pthread_create(&it, 0, (void *)pause, 0); } sleep(2);";
+    let timed = "struct timespec a, b; clock_gettime(1, &a); usleep(1000); clock_gettime(1, &b);
+        if ((b.tv_sec - a.tv_sec) * 1000000000 + b.tv_nsec - a.tv_nsec > 100000000) check();";
     for body in [
         format!("{own} {idle} micros = 300000; race();"),
         format!("pool(); {idle} {own} micros = 300000; pooled_race();"),
+        format!("{own} pool(); usleep(100000); pooled_race();"),
+        format!("{own} {timed}"),
         format!(r#"if (!fork()) return !!work("up"); usleep(300000); {own} micros = 0; check();"#),
     ] {
         let project = require!(runner_with(&body));

@@ -158,8 +158,10 @@ pub const FIRST_CALL_SITE: u32 = 0xFF00_0000;
 pub const CALL_SITE_THREADS: u32 = 1 << 13;
 /// The first site in the row of clock reads.
 pub const FIRST_CLOCK_SITE: u32 = FIRST_CALL_SITE + 1025 * CALL_SITE_THREADS;
-/// The first site in the row for the end of the call in which a thread waits at a branch point.
-pub const FIRST_EARLY_CALL_SITE: u32 = FIRST_CLOCK_SITE + CALL_SITE_THREADS;
+/// The first site in the row for the end of a wait while another thread sleeps.
+pub const FIRST_WAKE_SITE: u32 = FIRST_CLOCK_SITE + CALL_SITE_THREADS;
+/// The first site in the row for the end of a main thread's own sleep.
+pub const FIRST_OVERSLEEP_SITE: u32 = FIRST_WAKE_SITE + CALL_SITE_THREADS;
 /// The first site of the row before exit_group(2).
 pub const FIRST_EXIT_SITE: u32 = FIRST_CALL_SITE + (2 * 231 + 1) * CALL_SITE_THREADS;
 

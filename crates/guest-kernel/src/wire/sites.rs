@@ -104,8 +104,10 @@ pub enum HitKind {
     /// Before the system call with this number.
     BeforeCall(u16),
     AfterCall(u16),
-    /// After a call that has begun before the branch point. Older replay lines do not count it among the hits of that call.
-    AfterEarlyCall(u16),
+    /// After a call that has waited, while another thread waits for a timer. The call can have begun before a branch point.
+    Wake(u16),
+    /// After a call in which the main thread of a process has slept.
+    Oversleep(u16),
     /// Before a read of a clock, unless that is a system call with a site of its own.
     ClockRead,
 }

@@ -140,7 +140,7 @@ fn describe(hit: &Hit, action: SiteAction) -> Option<ThreadEvent> {
         HitKind::ClockRead => format!("stalls for {time} before it reads the clock"),
         HitKind::Start => format!("starts {time} late, after its creation"),
         HitKind::BeforeCall(number) => format!("stalls for {time} before {}", name(number)),
-        HitKind::AfterCall(number) | HitKind::AfterEarlyCall(number) => {
+        HitKind::AfterCall(number) | HitKind::Wake(number) | HitKind::Oversleep(number) => {
             format!("stalls for {time} after {}", name(number))
         }
     };

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use samestep_provider_traits::simulator::{
-    CALL_SITE_THREADS, FIRST_CALL_SITE, FIRST_CLOCK_SITE, FIRST_EARLY_CALL_SITE,
+    CALL_SITE_THREADS, FIRST_CALL_SITE, FIRST_CLOCK_SITE, FIRST_OVERSLEEP_SITE, FIRST_WAKE_SITE,
 };
 
 use super::{current, question, recorded_stack, report, stall, wakes, with, with_kernel};
@@ -19,14 +19,10 @@ pub(crate) fn around_call(number: i64, call: impl FnOnce()) {
         with(|process| (process.kernel.node.delay_sites.is_some(), process.marks.is_some()));
     let is_site = (has_sites || has_marks) && !LOCAL_CALLS.contains(&number);
     let Some(short) = u16::try_from(number).ok().filter(|it| is_site && *it < CALLS) else { return call() };
-    let call = || wakes::around_call(number, site_of(HitKind::AfterCall(short), current()), call);
+    let call = || wakes::around_call(short, call);
     let is_killed = || with(|process| process.kernel.thread(current()).signals.is_killed);
     if !has_sites {
-        call();
-        if !is_killed() {
-            maybe_stall(HitKind::AfterEarlyCall(short));
-        }
-        return;
+        return call();
     }
     let has_rivals = || with(|process| process.kernel.has_concurrent_work());
     if has_rivals() {
@@ -156,7 +152,7 @@ pub(crate) fn sleep(site: u32, time: Duration) {
     with_kernel(|kernel| kernel.node.stalls.remove(&current()));
 }
 
-fn maybe_stall(kind: HitKind) {
+pub(super) fn maybe_stall(kind: HitKind) {
     if let Some((site, time)) = decide(kind, current()) {
         sleep(site, time);
     }
@@ -191,14 +187,15 @@ fn mode_of(site: u32) -> SiteMode {
 }
 
 /// Replay lines have these numbers. The same call of two threads has close ones.
-fn site_of(kind: HitKind, thread: ThreadId) -> u32 {
+pub(super) fn site_of(kind: HitKind, thread: ThreadId) -> u32 {
     let row = match kind {
         HitKind::Access | HitKind::Split => unreachable!("the site of a breakpoint must follow its offset"),
         HitKind::Atomic(context) => return FIRST_CALL_SITE - ATOMIC_SITES + context % ATOMIC_SITES,
         HitKind::Start => 0,
         HitKind::BeforeCall(number) => 2 * number + 1,
         HitKind::AfterCall(number) => 2 * number + 2,
-        HitKind::AfterEarlyCall(_) => return FIRST_EARLY_CALL_SITE + thread.number() % CALL_SITE_THREADS,
+        HitKind::Wake(_) => return FIRST_WAKE_SITE + thread.number() % CALL_SITE_THREADS,
+        HitKind::Oversleep(_) => return FIRST_OVERSLEEP_SITE + thread.number() % CALL_SITE_THREADS,
         HitKind::ClockRead => return FIRST_CLOCK_SITE + thread.number() % CALL_SITE_THREADS,
     };
     FIRST_CALL_SITE + u32::from(row) * CALL_SITE_THREADS + thread.number() % CALL_SITE_THREADS

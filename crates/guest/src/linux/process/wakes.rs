@@ -1,14 +1,16 @@
 //! Finds the *workers* of a test: the threads and goroutines that start or wake while another thread sleeps.
 //!
-//! A test that sleeps for such a worker fails if the worker is late. Only the run without faults reports threads, and only
+//! A test that sleeps for such a worker fails if the worker is late, and one that measures its own sleep
+//! fails if it oversleeps. Only the run without faults reports threads, and only
 //! a survey reports goroutines. Go moves those between its threads, so the threads of Go are no workers.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::delays::{maybe_stall, site_of};
 use super::{Process, current, report, with};
 use crate::linux::kernel::{ThreadId, Wakeup};
-use crate::linux::wire::{Report, SiteMode, SiteReport};
+use crate::linux::wire::{HitKind, Report, SiteReport};
 
 /// The last wake at each of the most recent sites, with the latest last.
 #[derive(Default)]
@@ -21,29 +23,49 @@ struct Wake {
     thread: Option<ThreadId>,
 }
 
-/// Runs `call`, the system call with this number, whose end is `site`.
-pub(super) fn around_call(number: i64, site: u32, call: impl FnOnce()) {
-    let state =
-        |process: &mut Process| (process.kernel.thread(current()).waits, process.kernel.clocks().monotonic);
-    let before = with(|process| (process.marks.is_some() || process.is_surveyed()).then(|| state(process)));
+/// Runs `call`, the system call with this number. If that waits, its thread can be late afterwards.
+pub(super) fn around_call(number: u16, call: impl FnOnce()) {
+    let me = current();
+    let state = |process: &mut Process| (process.kernel.thread(me).waits, process.kernel.clocks().monotonic);
+    let (waits, began) = with(state);
     call();
-    let Some((waits, began)) = before else { return };
     let (waits_now, now) = with(state);
-    let has_waited = waits_now > waits;
-    // The monitor of Go's runtime polls with this call.
-    let is_monitor = number == libc::SYS_nanosleep && with(|process| process.is_of_go());
-    let is_sleep = has_waited && with(|process| process.kernel.wakeup(current()) == Wakeup::TimedOut);
-    if is_sleep && !is_monitor && now >= began + SLEEP_MIN {
-        let overlaps = |wake: &&Wake| wake.thread != Some(current()) && wake.time + LEAD >= began;
-        let sites: Vec<u32> =
-            with(|process| process.wakes.0.iter().filter(overlaps).map(|it| it.site).collect());
-        for site in sites {
-            report(Report::Site(SiteReport::Overlaps(site, now - began)));
+    if waits_now == waits {
+        // A stall at any futex can cost a new thread of Python the interpreter's lock.
+        if i64::from(number) == libc::SYS_futex {
+            note_thread(site_of(HitKind::AfterCall(number), me), me);
         }
+        return;
     }
-    // A stall at any futex can cost a thread of Python the interpreter's lock.
-    if has_waited || number == libc::SYS_futex {
-        note_thread(site, current());
+    let (is_of_go, is_main) = with(|process| (process.is_of_go(), process.kernel.process.id == me.number()));
+    // The monitor of Go's runtime polls with this call.
+    let is_monitor = is_of_go && i64::from(number) == libc::SYS_nanosleep;
+    let has_slept = !is_monitor
+        && now >= began + SLEEP_MIN
+        && with(|process| process.kernel.wakeup(me) == Wakeup::TimedOut);
+    if has_slept {
+        report_overlaps(began, now);
+    }
+    if is_of_go || with(|process| process.kernel.thread(me).signals.is_killed) {
+        return;
+    }
+    note_thread(site_of(HitKind::Wake(number), me), me);
+    if with(|process| process.kernel.has_timed_wait()) {
+        maybe_stall(HitKind::Wake(number));
+    }
+    if has_slept && is_main {
+        note_thread(site_of(HitKind::Oversleep(number), me), me);
+        maybe_stall(HitKind::Oversleep(number));
+    }
+}
+
+/// The running thread has slept from `began` until `now`.
+fn report_overlaps(began: Duration, now: Duration) {
+    let me = current();
+    let overlaps = |wake: &&Wake| wake.thread != Some(me) && wake.time + LEAD >= began;
+    let sites: Vec<u32> = with(|process| process.wakes.0.iter().filter(overlaps).map(|it| it.site).collect());
+    for site in sites {
+        report(Report::Site(SiteReport::Overlaps(site, now - began)));
     }
 }
 
@@ -70,10 +92,6 @@ fn note(site: u32, thread: Option<ThreadId>) {
 }
 
 impl Process {
-    fn is_surveyed(&self) -> bool {
-        self.kernel.node.site_mode == SiteMode::Survey && self.kernel.node.delay_sites.is_some()
-    }
-
     /// Go preempts its goroutines with this signal, which few other programs handle.
     fn is_of_go(&self) -> bool {
         self.kernel.process.signals.action(SIGURG).has_handler()

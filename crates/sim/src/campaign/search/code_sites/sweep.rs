@@ -2,11 +2,14 @@
 //!
 //! A worker is a thread, a process or a goroutine that starts or wakes while another thread sleeps. The commonest flaky
 //! test expects it to be done after that sleep. The run without faults shows the threads, so their sweep needs no survey.
+//! In the last runs, a main thread oversleeps, which fails a test that measures its own sleeps.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use samestep_provider_traits::simulator::{CALL_SITE_THREADS, FIRST_CALL_SITE, FIRST_EARLY_CALL_SITE};
+use samestep_provider_traits::simulator::{
+    CALL_SITE_THREADS, FIRST_CALL_SITE, FIRST_OVERSLEEP_SITE, FIRST_WAKE_SITE,
+};
 
 use crate::random::choice::{Tape, code_key};
 use crate::random::setup_sites::{DELAY_PARTS, PLAIN_ORDER, VARIANT, key};
@@ -32,25 +35,38 @@ pub(in crate::campaign::search) fn plan(wakes: &Wakes, points: &[u64], limit: u6
     // A runtime creates its threads before the test creates its own.
     workers.sort_by_key(|sites| Reverse(sites.iter().map(|(_, periods)| periods[0].serial).min()));
     let last = points.last().copied();
-    let late = workers.iter().filter_map(|sites| run_of(sites, last, u64::MAX, limit));
+    let late = workers.iter().flat_map(|sites| runs_of(sites, last, u64::MAX, limit));
     // In the start-up, a server that the command starts is older than the threads of that server.
-    let early = workers.iter().rev().filter_map(|sites| run_of(sites, None, last?, limit));
-    let mut early: Vec<LateWorker> = early.take(RUNS_MAX).collect();
-    let mut runs: Vec<LateWorker> = late.take(RUNS_MAX - early.len().min(EARLY_RUNS_MIN)).collect();
-    early.truncate((RUNS_MAX - runs.len()).min(EARLY_RUNS_MAX));
-    runs.extend(early);
-    runs
+    let early = workers.iter().rev().filter_map(|sites| runs_of(sites, None, last?, limit).last());
+    let early: Vec<LateWorker> = early.take(EARLY_RUNS_MAX).collect();
+    let sleepers = workers.iter().flatten().filter(|(site, _)| *site >= FIRST_OVERSLEEP_SITE);
+    let sleepers = sleepers.filter_map(|(site, periods)| oversleep(*site, periods, last, limit));
+    let sleepers: Vec<LateWorker> = sleepers.take(SLEEPERS_MAX).collect();
+    let late = late.take(RUNS_MAX - early.len() - sleepers.len());
+    late.chain(early).chain(sleepers).collect()
 }
 
 /// Whether a second thread or process starts or wakes after the mark at `position`.
 pub(in crate::campaign::search) fn has_threads(wakes: &Wakes, position: u64) -> bool {
     let later = wakes.sites.iter().filter(|(_, periods)| periods.iter().any(|it| it.position >= position));
     let workers: BTreeSet<u32> = later.clone().map(|(site, _)| worker_of(*site)).collect();
-    // The first site of a thread is its start.
-    workers.len() > 1 || later.clone().any(|(site, _)| *site == worker_of(*site))
+    workers.len() > 1 || later.clone().any(|(site, _)| is_start(*site))
 }
 
-/// The run from `point` in which a worker outlasts each sleep that overlaps it before the mark at `end`.
+/// The runs from `point` for the events of a worker before the mark at `end`. In the first, only its wakes are late,
+/// because a late start uses up much of the limit, and changes the later waits.
+fn runs_of(sites: &Sites<'_>, point: Option<u64>, end: u64, limit: u64) -> impl Iterator<Item = LateWorker> {
+    let chosen = |is_wanted: fn(u32) -> bool| -> Sites<'_> {
+        sites.iter().copied().filter(|it| is_wanted(it.0)).collect()
+    };
+    let wakes =
+        chosen(|site| !(FIRST_CALL_SITE..FIRST_WAKE_SITE).contains(&site) && site < FIRST_OVERSLEEP_SITE);
+    let has_start = run_of(&chosen(is_start), point, end, limit).is_some();
+    let all = has_start.then(|| chosen(|site| site < FIRST_OVERSLEEP_SITE));
+    [Some(wakes), all].into_iter().flatten().filter_map(move |sites| run_of(&sites, point, end, limit))
+}
+
+/// The run in which the delays at these sites outlast each sleep that overlaps them.
 fn run_of(sites: &Sites<'_>, point: Option<u64>, end: u64, limit: u64) -> Option<LateWorker> {
     let is_within = |period: &&Period| (point.unwrap_or(0)..end).contains(&period.position);
     let periods = sites.iter().flat_map(|(_, periods)| periods.iter().filter(is_within));
@@ -59,14 +75,30 @@ fn run_of(sites: &Sites<'_>, point: Option<u64>, end: u64, limit: u64) -> Option
     let length = (sleep / 2 * 3).max(LENGTH_MIN).min(limit);
     let parts = limit / length;
     let hits = |periods: &[Period]| periods.iter().filter(is_within).map(|it| it.hits).sum::<u64>();
-    // The rare sites of a busy worker get all their delays, and its frequent ones share the rest.
-    let share = (parts / sites.iter().filter(|(_, periods)| hits(periods) > 0).count() as u64).max(1);
-    let entries = sites.iter().map(|(site, periods)| (code_key(*site), hits(periods).div_ceil(share)));
-    let mut tape: Tape = entries.filter(|(_, one_in)| *one_in > 0).collect();
-    // The thread of a pool has begun its wait before the point.
-    tape.extend(point.map(|_| (code_key(FIRST_EARLY_CALL_SITE + sites[0].0 % CALL_SITE_THREADS), 1)));
-    tape.extend([(key(VARIANT), length * parts), (key(DELAY_PARTS), parts), (key(PLAIN_ORDER), 1)]);
-    Some(LateWorker { point, tape })
+    // Only the wakes during another thread's sleep are hits, so a site can afford more than its part.
+    let entries = sites.iter().map(|(site, periods)| (*site, hits(periods).div_ceil(2 * parts)));
+    Some(LateWorker::new(point, entries.filter(|(_, one_in)| *one_in > 0), length, parts))
+}
+
+/// The run from `point` in which each sleep at `site` gets an equal part of the limit.
+fn oversleep(site: u32, periods: &[Period], point: Option<u64>, limit: u64) -> Option<LateWorker> {
+    let sleeps: u64 = periods.iter().filter(|it| it.position >= point.unwrap_or(0)).map(|it| it.hits).sum();
+    let parts = (sleeps + 1).max(OVERSLEEP_PARTS_MIN);
+    (sleeps > 0 && limit / parts >= LENGTH_MIN)
+        .then(|| LateWorker::new(point, [(site, 1)], limit / parts, parts))
+}
+
+impl LateWorker {
+    /// Each site comes with the number of its hits per delay.
+    fn new(point: Option<u64>, sites: impl IntoIterator<Item = (u32, u64)>, length: u64, parts: u64) -> Self {
+        let mut tape: Tape = sites.into_iter().map(|(site, one_in)| (code_key(site), one_in)).collect();
+        tape.extend([(key(VARIANT), length * parts), (key(DELAY_PARTS), parts), (key(PLAIN_ORDER), 1)]);
+        Self { point, tape }
+    }
+}
+
+const fn is_start(site: u32) -> bool {
+    site.wrapping_sub(FIRST_CALL_SITE) < CALL_SITE_THREADS
 }
 
 /// The first site of the thread that has `site`. Each site of a goroutine counts as a worker of its own.
@@ -75,9 +107,11 @@ const fn worker_of(site: u32) -> u32 {
 }
 
 const RUNS_MAX: usize = 8;
-/// The runs for workers of the start-up have no snapshot. Later workers leave them at least the lower number.
-const EARLY_RUNS_MIN: usize = 2;
-const EARLY_RUNS_MAX: usize = 3;
+/// The runs for workers of the start-up have no snapshot.
+const EARLY_RUNS_MAX: usize = 2;
+const SLEEPERS_MAX: usize = 2;
+/// A longer delay could let a tight timeout hide a race.
+const OVERSLEEP_PARTS_MIN: u64 = 4;
 /// In microseconds. Go divides one sleep into several waits.
 const LENGTH_MIN: u64 = 4_000;
 
