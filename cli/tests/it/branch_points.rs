@@ -98,7 +98,7 @@ fn the_sweep_finds_a_late_worker_among_idle_threads_and_before_the_branch_point(
     let timed = "struct timespec a, b; clock_gettime(1, &a); usleep(1000); clock_gettime(1, &b);
         if ((b.tv_sec - a.tv_sec) * 1000000000 + b.tv_nsec - a.tv_nsec > 100000000) check();";
     for body in [
-        format!("{own} {idle} micros = 300000; race();"),
+        format!("{own} {idle} micros = 990000; race();"),
         format!("pool(); {idle} {own} micros = 300000; pooled_race();"),
         format!("{own} pool(); usleep(100000); pooled_race();"),
         format!("{own} {timed}"),

@@ -9,7 +9,7 @@ use crate::random::stream::{Stream, scale};
 /// The delays that one run can have.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Delays {
-    /// The drawn delays add up to at most this. Each is about one of `parts` equal parts.
+    /// The drawn delays add up to at most this. Each is about one of `parts` equal parts. With 0 parts, one delay is exactly the total.
     pub(crate) total: u64,
     pub(crate) parts: u64,
     /// Whether all other decisions about threads have their default outcome. A failure then has a short story.
@@ -50,7 +50,8 @@ impl Delays {
         };
         let left = total.saturating_sub(spent);
         // Equal delays of two threads would cancel each other.
-        let length = (part - part / 4 + scale(random, part / 2 + 1)).min(left);
+        let length =
+            if self.parts == 0 { left } else { (part - part / 4 + scale(random, part / 2 + 1)).min(left) };
         if left < part / 2 { 0 } else { self.limit(length, spent) }
     }
 

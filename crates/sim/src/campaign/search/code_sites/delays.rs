@@ -88,7 +88,8 @@ impl SiteCorpus {
             key(VARIANT),
             aim.length.map_or(aim.total, |length| aim.total.min(length.saturating_mul(parts))),
         );
-        tape.insert(key(DELAY_PARTS), parts);
+        // A delay of the whole total is exact, so it outlasts each shorter sleep.
+        tape.extend(aim.length.is_none_or(|it| it < aim.total).then_some((key(DELAY_PARTS), parts)));
         tape.extend((index(&mut self.random, 3) > 0).then_some((key(PLAIN_ORDER), 1)));
         Some(tape)
     }

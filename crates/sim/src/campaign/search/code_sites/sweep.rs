@@ -92,7 +92,9 @@ impl LateWorker {
     /// Each site comes with the number of its hits per delay.
     fn new(point: Option<u64>, sites: impl IntoIterator<Item = (u32, u64)>, length: u64, parts: u64) -> Self {
         let mut tape: Tape = sites.into_iter().map(|(site, one_in)| (code_key(site), one_in)).collect();
-        tape.extend([(key(VARIANT), length * parts), (key(DELAY_PARTS), parts), (key(PLAIN_ORDER), 1)]);
+        tape.extend([(key(VARIANT), length * parts), (key(PLAIN_ORDER), 1)]);
+        // A single delay is exact, so it outlasts a sleep that is only a little below the limit.
+        tape.extend((parts > 1).then_some((key(DELAY_PARTS), parts)));
         Self { point, tape }
     }
 }
