@@ -5,7 +5,7 @@ use samestep_test_support::require;
 use crate::crash_rule::{project, search};
 
 /// Adds a line to a file correctly.
-const ADD: &str = r#"add() { { cat $1; echo $2; } | sort -u >next; sync next; mv next $1; sync .; }"#;
+const ADD: &str = r"add() { { cat $1; echo $2; } | sort -u >next; sync next; mv next $1; sync .; }";
 
 #[test]
 fn each_fault_shows_a_change_that_no_run_completes() {
