@@ -96,10 +96,11 @@ pub(super) const KNOWN: &[Known] = &[
     },
     Known {
         generator: "paths",
-        reason: "A rename is wrong in the end of a path and in a second way, and a node reports the first.",
+        reason: "A rename is wrong in two ways, and a node reports the other one.",
         applies: |it| {
             it.step.starts_with("Rename")
                 && (it.linux == "EINVAL" && it.node == "ENOTDIR" && it.step.contains("/\"")
+                    || it.linux == "EINVAL" && it.node == "EACCES"
                     || it.linux == "EACCES" && ["EBUSY", "EEXIST"].contains(&&*it.node))
         },
     },

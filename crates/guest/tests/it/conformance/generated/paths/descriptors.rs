@@ -80,10 +80,14 @@ impl Sandbox {
         (target, mut target_offset): (Slot, Option<i64>),
         length: usize,
     ) -> io::Result<String> {
-        let kinds =
-            [self.status(source)?, self.status(target)?].map(|it| FileType::from_raw_mode(it.st_mode));
+        let ends = [self.status(source)?, self.status(target)?];
+        let kinds = ends.map(|it| FileType::from_raw_mode(it.st_mode));
         // A pipe of Linux refers to the pages of the file, so it would show later writes. A node copies the bytes.
-        if kinds == [FileType::RegularFile, FileType::Fifo] && kind != Transfer::Tee {
+        // sendfile has such a pipe too, so its result within one file depends on the order in which Linux copies.
+        let is_within_file = kind == Transfer::SendFile
+            && kinds == [FileType::RegularFile; 2]
+            && ends[0].st_ino == ends[1].st_ino;
+        if is_within_file || (kinds == [FileType::RegularFile, FileType::Fifo] && kind != Transfer::Tee) {
             let (reader, writer) = io::pipe()?;
             let pipe = crate::raw::fd(&writer);
             let count =
