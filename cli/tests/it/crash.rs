@@ -218,7 +218,7 @@ fn a_failure_is_replayed_exported_and_traced() {
     let replayed = project.command("replay sim-failures/1").output().unwrap();
     assert_eq!(
         (replayed.stdout, replayed.stderr),
-        (project.read("sim-failures/1/report.txt").into(), Vec::new())
+        ((project.read("sim-failures/1/report.txt") + "FAILED: the replayed crash\n").into(), Vec::new())
     );
     project.script("save", "ls >new; sync new; mv new link");
     project.expect("replay sim-failures/1", 3, "other calls than in the search");
