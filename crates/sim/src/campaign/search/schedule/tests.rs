@@ -46,7 +46,12 @@ fn search(clusters: &[&[u32]], master_seed: u64) -> Vec<Replay> {
     // The findings of the first generation.
     schedule.facts.has_leader = true;
     schedule.corpora.sites.has_syncs = true;
-    let sites = SitesSeen { hits: [(7, 1)].into(), on_servers: [(7, true)].into(), ..SitesSeen::default() };
+    let sites = SitesSeen {
+        hits: [(7, 1)].into(),
+        on_servers: [(7, true)].into(),
+        servers: [(7, 1)].into(),
+        ..SitesSeen::default()
+    };
     schedule.corpora.sites.add_counts(&sites);
     runs.extend(schedule.generation(32, 32..128, 0));
     runs
