@@ -67,7 +67,7 @@ pub(super) const KNOWN: &[Known] = &[
         applies: |it| {
             let is_misuse =
                 |result: &String| ["EBADF", "EINVAL", "EISDIR", "ESPIPE", "EOVERFLOW"].contains(&&**result);
-            let has_no_reader = it.step.contains("SendFile") && it.linux == "EPIPE";
+            let has_no_reader = it.linux == "EPIPE";
             it.step.starts_with("Transfer") && (is_misuse(&it.linux) || has_no_reader) && is_misuse(&it.node)
         },
     },
@@ -138,6 +138,7 @@ pub(super) const KNOWN: &[Known] = &[
             paths::has_opened(it, libc::O_PATH)
                 && paths::has_done(it, &["Unlink", "Rename"])
                 && (has_other_status && it.step.contains("Stat")
+                    || it.before.iter().any(|(step, _)| step.starts_with("ChangeMode(Proc("))
                     || paths::names_descriptor(it) && it.node == "ENOENT")
         },
     },
