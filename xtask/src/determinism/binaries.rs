@@ -99,6 +99,7 @@ const NEED_ONE_BINARY: &[&str] =
 #[cfg(test)]
 mod tests {
     use std::ffi::{OsStr, OsString};
+    use std::path::Path;
 
     use super::{Binary, CRATES, choose};
     use crate::workspace::root;
@@ -148,16 +149,20 @@ mod tests {
         }
     }
 
+    /// The texts of all files below `path`.
+    fn source(path: &Path) -> String {
+        match std::fs::read_dir(path) {
+            Ok(entries) => entries.map(|entry| source(&entry.unwrap().path())).collect(),
+            Err(_) => std::fs::read_to_string(path).unwrap(),
+        }
+    }
+
     /// Otherwise `--lane NAME` would not find the lane.
     #[test]
     fn each_lane_is_in_the_source_of_its_binary() {
-        let source = |dir: String| -> String {
-            let files = std::fs::read_dir(root().join(dir)).unwrap().map(|entry| entry.unwrap().path());
-            files.map(|file| std::fs::read_to_string(file).unwrap()).collect()
-        };
         let lock = std::fs::read_to_string(root().join("determinism.lock")).unwrap();
         for name in CRATES {
-            let source = source(format!("lanes/{name}/src"));
+            let source = source(&root().join(format!("lanes/{name}/src")));
             for line in lock.lines().filter(|line| !line.starts_with('#')) {
                 let lane = line.split(' ').next().unwrap();
                 assert_eq!(
