@@ -15,7 +15,7 @@ use crate::{HANG_TIMEOUT, c};
 /// Runs processes with a library that reports their calls of the C library. It misses raw system calls.
 #[derive(Debug)]
 pub struct Tracer {
-    library: PathBuf,
+    preloaded: PathBuf,
     _directory: TempDir,
 }
 
@@ -67,8 +67,8 @@ impl Tracer {
     /// Compiles the library.
     pub fn compile() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let library = c::compile_preload(directory.path(), "trace", include_str!("trace.c"));
-        Self { library, _directory: directory }
+        let preloaded = c::compile_preload(directory.path(), "trace", include_str!("trace.c"));
+        Self { preloaded, _directory: directory }
     }
 
     /// Runs `command` in the directory `root`. `decide` gets each call below `root`, while the calling thread waits.
@@ -77,7 +77,7 @@ impl Tracer {
         let (socket, of_child) = UnixStream::pair().unwrap();
         socket.set_read_timeout(Some(HANG_TIMEOUT)).unwrap();
         let mut output = tempfile::tempfile().unwrap();
-        command.current_dir(&root).env("LD_PRELOAD", &self.library).stdin(OwnedFd::from(of_child));
+        command.current_dir(&root).env("LD_PRELOAD", &self.preloaded).stdin(OwnedFd::from(of_child));
         command.stdout(output.try_clone().unwrap()).stderr(output.try_clone().unwrap());
         let mut child = command.spawn().unwrap();
         drop(command);
