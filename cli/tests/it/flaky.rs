@@ -23,6 +23,20 @@ fn the_race_in_the_example_is_found() {
 }
 
 #[test]
+fn a_dump_of_goroutines_is_shown_without_the_library_of_go() {
+    let project = require!(Project::new(""));
+    project.write(
+        "dump",
+        "fatal error: all goroutines are asleep - deadlock!\n\
+         goroutine 2 [select]:\nnet/http.serve()\n\t/go/src/net/http/server.go:9 +0x25\n\
+         goroutine 3 [chan send]:\nshop.work()\n\t/app/pool.go:12 +0x25\n",
+    );
+    let text =
+        project.expect("flaky -- sh -c 'cat dump; exit 2'", 3, "output, without the goroutines and frames");
+    assert!(text.contains("/app/pool.go:12") && !text.contains("server.go"), "{text}");
+}
+
+#[test]
 fn a_sleep_needs_its_delay_and_a_longer_sleep_is_no_fix() {
     let project = require!(project_with(&SLEEPER.replace("WAIT", "usleep(50000)")));
     project.expect("flaky --delay 40ms --runs 48 -- ./subject", 0, "with delays of up to 40 ms in all");

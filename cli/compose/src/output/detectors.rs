@@ -2,6 +2,8 @@
 
 use samestep_sim::command::{ends_detector_report, has_detector_headline};
 
+use super::go_frames::{Origin, origin};
+
 /// Reads the lines of one stream.
 #[derive(Debug, Default)]
 pub(super) struct Detector {
@@ -61,10 +63,8 @@ fn access(stack: &[String]) -> Option<String> {
     let is_own = |(function, _): &(&str, &str)| {
         !["runtime.", "internal/", "sync.", "sync/"].iter().any(|package| function.starts_with(package))
     };
-    let is_of_library = |(function, file): &(&str, &str)| {
-        let top = function.split(['.', '/']).next().unwrap_or_default();
-        file.contains(&format!("/src/{top}/"))
-    };
+    let is_of_library =
+        |(function, file): &(&str, &str)| origin(&[function, file]) == Origin::StandardLibrary;
     let mut own = frames().filter(is_own);
     let (function, file) =
         own.clone().find(|it| !is_of_library(it)).or_else(|| own.next()).or_else(|| frames().next())?;
@@ -112,6 +112,11 @@ SUMMARY: AddressSanitizer: heap-use-after-free ../../../../src/libsanitizer/inte
             (FREED[..60].to_owned(), Some("AddressSanitizer: heap-use-after-free")),
             (race(WRITE, READ), Some(both)),
             (race(READ, WRITE), Some(both)),
+            // A build with `-trimpath` has no directory `src`.
+            (
+                race(&format!("  time.(*Timer).Reset()\n      time/sleep.go:9 +0x0\n{READ}"), WRITE),
+                Some(both),
+            ),
             (
                 race(WRITE, "  [failed to restore the stack]\n"),
                 Some("DATA RACE in shop.(*Cart).Add (cart.go:14)"),

@@ -3,6 +3,8 @@
 mod closing;
 mod detectors;
 mod error_line;
+mod go_frames;
+pub(crate) mod goroutines;
 mod runners;
 pub(crate) mod secrets;
 mod tail;

@@ -10,6 +10,9 @@ use crate::failure::known::Known;
 use crate::failure::mask::Mask;
 use crate::kernel::NodeId;
 
+/// Chooses the lines of a lone command's output that its report shows, and their heading. With `None`, it shows the last lines.
+pub(crate) type Excerpter = fn(&[&str]) -> Option<(&'static str, Vec<String>)>;
+
 #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Diagnostics {
     /// The first message of each warning, by its cause.
@@ -18,6 +21,8 @@ pub(crate) struct Diagnostics {
     pub(crate) known: Known,
     #[serde(skip)]
     pub(crate) mask: Mask,
+    #[serde(skip)]
+    pub(crate) excerpter: Option<Excerpter>,
     /// The call sites of the sleeps in plans of faults. Each has whether it ran to its end, or is part of a loop.
     pub(crate) plan_sleeps: BTreeMap<String, bool>,
     /// The last error that each node handled itself.

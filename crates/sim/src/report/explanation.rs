@@ -96,7 +96,8 @@ impl<'a> Explanation<'a> {
         }
         text += &self.decisions_text();
         let failure = self.failures.first().map(ToString::to_string).unwrap_or_default();
-        text.extend(self.outputs.values().map(|output| output.end_text(&failure)));
+        let excerpter = self.outcome.report.diagnostics.excerpter;
+        text.extend(self.outputs.values().map(|output| output.end_text(&failure, excerpter)));
         self.masked(&text) + &self.failures_text()
     }
 

@@ -1,7 +1,6 @@
 //! The output of programs: whole logs, and the last lines for a report.
 
 pub(crate) mod detectors;
-mod goroutines;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,6 +8,7 @@ use std::ops::Range;
 
 use serde_json::{Map, Value, json};
 
+use crate::failure::diagnostics::Excerpter;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::FaultLog;
 use crate::kernel::fault_log::incident::{Happened, Incident};
@@ -77,16 +77,14 @@ impl<'a> NodeOutput<'a> {
     }
 
     /// The end of the output, as the program has printed it. If the line that the `failure` quotes is earlier, as above a dump
-    /// of stacks, the text begins shortly before that line. The report of a detector, or the goroutines of a deadlock, replace it.
-    pub(super) fn end_text(&self, failure: &str) -> String {
+    /// of stacks, the text begins shortly before that line. The report of a detector, or the result of `excerpter`, replaces it.
+    pub(super) fn end_text(&self, failure: &str, excerpter: Option<Excerpter>) -> String {
         let texts: Vec<&str> = self.lines.iter().map(|line| line.text).collect();
         let report = self.report();
-        if let Some(lines) = goroutines::shortened(&texts).filter(|_| report.is_none()) {
-            let heading = "  output, without the goroutines and frames of Go's library:\n".to_owned();
+        if let Some((heading, lines)) = excerpter.filter(|_| report.is_none()).and_then(|it| it(&texts)) {
             return lines
                 .iter()
-                .take(DUMP_LINES_MAX)
-                .fold(heading, |text, line| text + "    " + &excerpt(line) + "\n");
+                .fold(format!("  {heading}:\n"), |text, line| text + "    " + &excerpt(line) + "\n");
         }
         let error =
             failure.rsplit(": ").next().unwrap_or_default().rsplit(" - ").next().filter(|it| !it.is_empty());
@@ -214,8 +212,6 @@ pub(super) fn readable(line: &str) -> String {
 
 /// Enough for the traceback of one test.
 const END_LINES_MAX: usize = 32;
-/// Enough for five goroutines.
-const DUMP_LINES_MAX: usize = 48;
 const LINES_MAX: usize = 6;
 /// Maximum number of earlier warnings and errors.
 const ALARMS_MAX: usize = 3;

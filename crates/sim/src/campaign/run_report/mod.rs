@@ -1,7 +1,6 @@
 //! Reports one run: repeats it as few times as needed, formats it, and writes its files.
 
 mod disk_models;
-mod stacks;
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +18,6 @@ use crate::report::words::{counted, delay_text};
 use crate::report::{Explanation, FailureDirectory};
 use crate::run::request::{Outcome, Request, Scenario};
 use disk_models::disk_model_text;
-pub(crate) use stacks::add_stacks;
 
 /// The report of a run that failed in a search. Also writes its files, if there is a `directory`.
 pub(super) fn run_text(
@@ -28,25 +26,34 @@ pub(super) fn run_text(
     run: &FailedRun,
     directory: Option<&FailureDirectory>,
 ) -> String {
-    explain(scenario, run, |parts, explanation| {
-        let mut output = heading(run) + &parts.whole();
-        let command = test.replay_command(&run.short_line());
-        let _ = writeln!(output, "  reproduce with: {command}");
-        if run.short_line() != run.line() {
-            output += LONG_LINE;
-        }
-        match directory {
-            Some(directory) => output += &directory.write(&explanation.files(&output, &run.line(), &command)),
-            None => _ = writeln!(output, "  view with:      SIM_TIMELINE=run.html {command}"),
-        }
-        output
-    })
+    explain(
+        scenario,
+        run,
+        |_, _| {},
+        |parts, explanation| {
+            let mut output = heading(run) + &parts.whole();
+            let command = test.replay_command(&run.short_line());
+            let _ = writeln!(output, "  reproduce with: {command}");
+            if run.short_line() != run.line() {
+                output += LONG_LINE;
+            }
+            match directory {
+                Some(directory) => {
+                    output += &directory.write(&explanation.files(&output, &run.line(), &command))
+                }
+                None => _ = writeln!(output, "  view with:      SIM_TIMELINE=run.html {command}"),
+            }
+            output
+        },
+    )
 }
 
-/// Repeats a run that failed in a search, and calls `finish` with its text and its explanation.
+/// Repeats a run that failed in a search, and calls `finish` with its text and its explanation. If the repetition is
+/// final and complete, `annotate` can first add to its story.
 pub(crate) fn explain<R>(
     scenario: &dyn Scenario,
     run: &FailedRun,
+    annotate: impl FnOnce(&Request, &mut Outcome),
     finish: impl FnOnce(Parts, &Explanation<'_>) -> R,
 ) -> R {
     let request = request_with_events(&run.replay);
@@ -66,7 +73,7 @@ pub(crate) fn explain<R>(
         ""
     };
     if !run.awaits_shrinking && caveat.is_empty() {
-        add_stacks(scenario, &request, &mut outcome);
+        annotate(&request, &mut outcome);
     }
     let failures = if is_divergence || is_partial || outcome.failure().is_none() {
         known

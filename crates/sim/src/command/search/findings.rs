@@ -7,6 +7,7 @@ use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::guard::Abandoned;
+use super::stacks::add_stacks;
 use super::{ExplainedRun, Output};
 use crate::campaign::failure_text::{notes, reach};
 use crate::campaign::run_report::{explain, heading};
@@ -161,14 +162,19 @@ impl Keeper<'_> {
             (self.causes.entry(run.cause.clone()).or_default(), self.output.command(&to.line));
         let mut files = Vec::new();
         if let Some(scenario) = scenario.filter(|_| kept.explained.as_ref() != Some(&to.line)) {
-            explain(scenario, run, |parts, explanation| {
-                if !explanation.ends_early {
-                    kept.explained = Some(to.line.clone());
-                    kept.story = [parts.caveat, &explanation.brief(), &parts.disk_model].concat();
-                    kept.body = parts.whole() + &explanation.appendix();
-                    files = explanation.attachments(&to.line, &command);
-                }
-            });
+            explain(
+                scenario,
+                run,
+                |request, outcome| add_stacks(scenario, request, outcome),
+                |parts, explanation| {
+                    if !explanation.ends_early {
+                        kept.explained = Some(to.line.clone());
+                        kept.story = [parts.caveat, &explanation.brief(), &parts.disk_model].concat();
+                        kept.body = parts.whole() + &explanation.appendix();
+                        files = explanation.attachments(&to.line, &command);
+                    }
+                },
+            );
         }
         let mut heading = heading(run);
         if kept.explained.as_ref() != Some(&to.line) {

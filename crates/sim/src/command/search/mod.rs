@@ -9,6 +9,7 @@ pub(crate) mod guard;
 mod message;
 mod pool;
 pub(crate) mod replay;
+mod stacks;
 pub(crate) mod worker;
 
 use std::cell::RefCell;
@@ -26,7 +27,7 @@ use crate::campaign::policy::{Announcement, SearchPolicy, Shares};
 use crate::campaign::progress::{print_now, with_reports_of_long_runs};
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::{Replay, regressions};
-use crate::campaign::run_report::{add_stacks, request_with_events};
+use crate::campaign::run_report::request_with_events;
 use crate::campaign::search::outlines::{Lengths, OWN_STARTS_FIRST, Obstacle};
 use crate::campaign::search::retries::{RETRIES, always_fails};
 use crate::campaign::stopwatch::WallTimer;
@@ -201,7 +202,7 @@ impl Search {
                 jobs: plan.jobs.max(1),
             })?;
             if may_be_broken && always_fails(scenario, &start, plan.master_seed) {
-                add_stacks(scenario, &Request::without_faults(), &mut start);
+                stacks::add_stacks(scenario, &Request::without_faults(), &mut start);
                 return Ok(never_works(&mut start, Doubt::AlwaysFails, 1 + RETRIES, output, directory));
             }
             let configuration = start.config & 0xffff_ffff;

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::path::Path;
 
 use super::fix::{Checker, FixCheck, FixSearch};
+use super::stacks::add_stacks;
 use super::{ExplainedRun, Output, known_text};
 use crate::campaign::check::{passed_replay_text, test_scenario};
 use crate::campaign::failure_text::warnings_text;
@@ -11,7 +12,7 @@ use crate::campaign::progress::print_now;
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::saved::{Facts, Saved};
 use crate::campaign::replay_line::{Replay, regressions};
-use crate::campaign::run_report::{add_stacks, request_with_events};
+use crate::campaign::run_report::request_with_events;
 use crate::campaign::run_twice::compare_with_repetitions;
 use crate::failure::note::{Note, NoteKind, lines};
 use crate::failure::stuck::with_watch;

@@ -63,6 +63,7 @@ impl Supervise for Supervisor {
         inner.members = Members::of(members);
         core.diagnostics.known = Known::new(&inner.settings.known, inner.settings.mask.clone());
         core.diagnostics.mask = inner.settings.mask.clone();
+        core.diagnostics.excerpter = inner.settings.excerpter;
         for text in &inner.settings.changes {
             core.kernel.incident(None, || Happened::Operated(text.clone()));
         }

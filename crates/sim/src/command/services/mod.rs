@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::failure::Failure;
+use crate::failure::diagnostics::Excerpter;
 use crate::failure::mask::Mask;
 use crate::failure::record::Record;
 use crate::kernel::NodeId;
@@ -62,6 +63,8 @@ pub struct Supervision {
     pub known: Vec<String>,
     /// Applies to messages and reports, and not to logs.
     pub mask: Mask,
+    /// Chooses the lines of a lone command's output that its report shows.
+    pub excerpter: Option<Excerpter>,
     /// Sentences about the faults that the file rules out, each after a key that no release changes.
     pub untried: Vec<(String, String)>,
     /// The failures that a disk can have, each with the indices of its services. No list is empty.

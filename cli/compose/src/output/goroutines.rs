@@ -1,5 +1,7 @@
 //! Shortens the stacks of all goroutines that Go prints at a timeout or a deadlock.
 
+use super::go_frames::{Origin, origin};
+
 /// One goroutine of a dump.
 struct Goroutine<'a> {
     /// Such as `goroutine 7 [chan send]:`.
@@ -8,18 +10,10 @@ struct Goroutine<'a> {
     frames: Vec<[&'a str; 2]>,
 }
 
-/// The order is that of relevance.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Origin {
-    TestedModule,
-    Dependency,
-    StandardLibrary,
-}
-
-/// The error above a dump, and then its goroutines. Those of the tested module come first, and among them those that wait for a
+/// Returns a heading, the error above a dump, and then its goroutines. Those of the tested module come first, and among them those that wait for a
 /// lock. Equal stacks appear once. Leaves out the frames of Go's library, apart from the call in which a goroutine waits.
 /// `None` without a dump, or if no goroutine would be left.
-pub(super) fn shortened(lines: &[&str]) -> Option<Vec<String>> {
+pub(crate) fn excerpt(lines: &[&str]) -> Option<(&'static str, Vec<String>)> {
     let error = lines.iter().rposition(|line| ERRORS.iter().any(|start| line.starts_with(start)))?;
     let first = error + lines[error..].iter().position(|line| is_heading(line))?;
     let mut goroutines: Vec<Goroutine<'_>> =
@@ -32,8 +26,8 @@ pub(super) fn shortened(lines: &[&str]) -> Option<Vec<String>> {
                 (equal.len() > 1).then(|| format!("\t.. and {} more with this stack", equal.len() - 1));
             equal[0].lines().map(str::to_owned).chain(others)
         });
-    (!goroutines.is_empty())
-        .then(|| lines[error..first].iter().map(ToString::to_string).chain(stacks).collect())
+    let shown = lines[error..first].iter().map(ToString::to_string).chain(stacks).take(LINES_MAX);
+    (!goroutines.is_empty()).then(|| (HEADING, shown.collect()))
 }
 
 impl<'a> Goroutine<'a> {
@@ -66,31 +60,13 @@ fn is_heading(line: &str) -> bool {
     line.starts_with("goroutine ") && line.ends_with("]:")
 }
 
-fn origin([function, file]: &[&str; 2]) -> Origin {
-    let function = function.strip_prefix("created by ").unwrap_or(function);
-    let top = function.split(['.', '/', '(']).next().unwrap_or_default();
-    let has_domain = function.split_once('/').is_some_and(|(first, _)| first.contains('.'));
-    // The runtime defines functions of other packages too. A build with `-trimpath` has no directory `src`.
-    let is_below = |package: &&str| {
-        file.contains(&format!("/src/{package}/")) || file.starts_with(&format!("\t{package}/"))
-    };
-    if (!has_domain && file.contains(&format!("/src/{top}/")))
-        || WAITING_PACKAGES.iter().any(is_below)
-        || file.contains("_testmain.go:")
-    {
-        Origin::StandardLibrary
-    } else if file.contains("@v") || file.contains("/vendor/") {
-        Origin::Dependency
-    } else {
-        Origin::TestedModule
-    }
-}
-
+const HEADING: &str = "output, without the goroutines and frames of Go's library";
 const ERRORS: [&str; 3] =
     ["panic: test timed out", "fatal error: all goroutines are asleep", "SIGQUIT: quit"];
-const WAITING_PACKAGES: [&str; 6] = ["runtime", "testing", "sync", "time", "internal/sync", "internal/poll"];
 /// A deadlock has several goroutines, and the report should have space for all of them.
 const FRAMES_MAX: usize = 4;
+/// Enough for five goroutines.
+const LINES_MAX: usize = 48;
 
 #[cfg(test)]
 mod tests {
@@ -148,8 +124,8 @@ exit status 2";
             "\t/root/go/pkg/mod/go.uber.org/zap@v1.2.0/flush.go:9 +0x25",
         ];
         let lines: Vec<&str> = DUMP.lines().collect();
-        assert_eq!(super::shortened(&lines).unwrap(), expected);
-        assert_eq!(super::shortened(&lines[..13]), None);
-        assert_eq!(super::shortened(&lines[2..]), None);
+        assert_eq!(super::excerpt(&lines).unwrap().1, expected);
+        assert_eq!(super::excerpt(&lines[..13]), None);
+        assert_eq!(super::excerpt(&lines[2..]), None);
     }
 }

@@ -19,7 +19,7 @@ use crate::report::words::seconds;
 use crate::run::request::{Outcome, Request, Scenario};
 
 /// `outcome` is that of `request`, with its events.
-pub(crate) fn add_stacks(scenario: &dyn Scenario, request: &Request, outcome: &mut Outcome) {
+pub(super) fn add_stacks(scenario: &dyn Scenario, request: &Request, outcome: &mut Outcome) {
     let report = &mut outcome.report;
     let diagnostics = &mut report.diagnostics;
     if !diagnostics.has_runtime || report.failures.is_empty() || diagnostics.abandoned.is_some() {
