@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use samestep_test_support::{Capability, c, is_long, require, size, skip, wait_until};
 use serde_json::Value;
 
-use crate::project::Project;
+use crate::project::{Project, UNTIL_FOUND};
 use crate::readme;
 
 #[test]
@@ -16,9 +16,18 @@ fn the_loss_in_the_example_is_found_and_its_fix_passes() {
             return skip(&Capability::Server.missing(format!("{program}: {error}")));
         }
     }
-    let project = require!(Project::copy_of("../examples/compose-orders"));
     let shrink = if is_long() { "1m" } else { "0" };
-    let text = project.expect(&format!("{} --shrink {shrink}", readme::command("test")), 1, "");
+    // The host's Redis and Python decide which faults a seed has, and the sample shows only one kind of power cut.
+    let mut seed = 0;
+    let (project, text) = loop {
+        let project = require!(Project::copy_of("../examples/compose-orders"));
+        let command = format!("{} --seed {seed} --runs 1024 --shrink {shrink}", readme::command("test"));
+        let text = project.expect(&command, 1, "was confirmed, and is lost");
+        seed += 1;
+        if seed == 16 || readme::missing_line("test", &text).is_none() {
+            break (project, text);
+        }
+    };
     readme::assert_sample("test", &text);
     let order = text.rsplit_once("code 1: order ").unwrap().1.split(' ').next().unwrap();
     let ask = format!("replay sim-failures/1 --exec db -- redis-cli sismember orders {order}");
@@ -35,7 +44,7 @@ fn the_double_booking_in_the_example_is_found_and_its_fix_passes() {
         return skip(&Capability::Server.missing("the example needs PostgreSQL, redis-server and python3"));
     }
     let project = require!(Project::copy_of("../examples/compose-deposits"));
-    project.expect("test --fail-fast --shrink 0", 1, "was booked more than once");
+    project.expect(&format!("test {UNTIL_FOUND}"), 1, "was booked more than once");
     project.write(".env", "UNIQUE=unique");
     project.expect(&format!("test --runs {}", size(1, 32)), 0, "PASSED");
 }
@@ -302,7 +311,7 @@ fn the_client_for_two_commands_finds_a_loss_and_needs_a_confirmed_write() {
         "compose.override.yaml",
         "x-samestep: {duration: 3s}\nservices: {db: {healthcheck: {interval: 10s}}}",
     );
-    project.expect("test --fail-fast --shrink 0", 1, "was confirmed, and cannot be read");
+    project.expect(&format!("test {UNTIL_FOUND}"), 1, "was confirmed, and cannot be read");
     project.write(".env", "FSYNC=always");
     project.expect("up", 0, "confirmed writes are there");
     project.write(".env", "FSYNC=always --maxmemory 1");
@@ -319,7 +328,7 @@ fn an_existing_test_is_load_during_the_faults_and_a_check_after_them() {
         "compose.override.yaml",
         "x-samestep: {duration: 4s, faults: {without: [crash, pause, partition, network, clock, disk]}}",
     );
-    let story = project.expect("test --fail-fast --shrink 0", 1, "returned error: 502");
+    let story = project.expect(&format!("test {UNTIL_FOUND}"), 1, "returned error: 502");
     assert!(story.contains("web has the new address"), "{story}");
     project.write("proxy.py", &project.read("proxy.py").replace(r#"look_up("web")"#, r#""web""#));
     project.expect("replay sim-failures/1 --runs 0", 0, "");

@@ -5,7 +5,7 @@ use std::process::Command;
 use samestep_test_support::{Capability, Missing, is_long, require, size};
 use serde_json::{Value, json};
 
-use crate::project::Project;
+use crate::project::{Project, UNTIL_FOUND};
 
 /// A client that runs `script`, in which `call PROCESS F ARGUMENT [RESULT]` records a confirmed call. `$MORE` has
 /// further fields.
@@ -174,7 +174,7 @@ fn examples(probe: &str) -> Result<Project, Missing> {
 }
 
 fn assert_found_and_fixed(project: &Project, file: &str, violation: &str) {
-    project.expect(&format!("test {file} --fail-fast --shrink 0"), 1, violation);
+    project.expect(&format!("test {file} {UNTIL_FOUND}"), 1, violation);
     project.write(".env", "FIXED=1");
     project.expect(&format!("test {file} --runs {}", size(1, 32)), 0, "PASSED");
 }

@@ -72,3 +72,6 @@ impl Project {
         stdout
     }
 }
+
+/// The options of a search for a bug in installed programs. Their builds decide which run fails first, so it has runs to spare.
+pub(crate) const UNTIL_FOUND: &str = "--fail-fast --runs 1024 --shrink 0";
