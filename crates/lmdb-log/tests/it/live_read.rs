@@ -59,6 +59,18 @@ fn a_data_file_reports_a_change_and_no_corruption() {
     });
 }
 
+#[test]
+fn the_meta_pages_show_a_later_commit() {
+    with_writer(|log, commit| {
+        let path = log.epochs()[0].path.join("data.mdb");
+        let file = DataFile::open(&path).unwrap();
+        assert_eq!(file.reread_metas().unwrap(), file.metas());
+        commit(1);
+        assert_ne!(file.reread_metas().unwrap(), file.metas());
+        assert_eq!(file.reread_metas().unwrap(), DataFile::open(&path).unwrap().metas());
+    });
+}
+
 /// A file that grows by a transaction after its length was first read.
 struct Growing<'a>(File, Mutex<Option<&'a mut dyn FnMut(u64) -> u64>>);
 

@@ -74,6 +74,18 @@ fn genuine_messages_are_read_and_written_byte_for_byte() {
     check_round_trips(&conversation());
 }
 
+#[test]
+fn only_texts_to_print_are_slogs() {
+    for (text, is_slog) in [
+        ("[%slog 0 %leaf 97 0]", true),
+        ("[%flog 'text']", true),
+        ("[%live 0]", false),
+        ("[%work %done 1 7 0]", false),
+    ] {
+        assert_eq!(serf::Reply::from_noun(&text.parse().unwrap()).unwrap().is_slog(), is_slog, "{text}");
+    }
+}
+
 /// Each frame is decoded to a typed message, which is encoded to the same bytes.
 fn check_round_trips(conversation: &[RecordedMessage]) {
     assert!(!conversation.is_empty());

@@ -58,10 +58,11 @@ fn some_run() -> Timeline {
         nodes: vec!["alpha".into(), "beta".into()],
         events: (0..).zip(what).map(event).collect(),
         faults: vec![fault],
-        failures: vec![failure],
+        failures: Vec::new(),
         cited_calls: [].into(),
         story: Vec::new(),
     }
+    .with_failures([failure])
 }
 
 /// Checks the fields that the format requires for each phase.

@@ -9,10 +9,12 @@ use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use samestep_provider_traits::{JoinError, JoinHandle, TaskProvider, TimeProvider};
+use samestep_provider_traits::{
+    JoinError, JoinHandle, NetworkProvider, Providers, TaskProvider, TimeProvider,
+};
 use samestep_sim::{
-    Event, NetworkFaults, NodeId, SchedulePolicy, SimRandomProvider, SimTaskProvider, SimTimeProvider,
-    SimWorld, WorldConfig,
+    Event, NetworkConfiguration, NetworkFaults, NodeId, SchedulePolicy, SimRandomProvider, SimTaskProvider,
+    SimTimeProvider, SimWorld, WorldConfig,
 };
 
 const MS: Duration = Duration::from_millis(1);
@@ -21,6 +23,37 @@ pub(crate) fn world_of_one_node(seed: u64) -> (SimWorld, NodeId) {
     let world = SimWorld::new_with_seed(seed);
     let node = world.add_node("node", IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)));
     (world, node)
+}
+
+#[test]
+#[expect(deprecated, reason = "released programs use the older name")]
+fn run_until_met_stops_at_its_condition_or_at_the_last_event() {
+    let (world, node) = world_of_one_node(1);
+    let time = SimTimeProvider::new(&world);
+    world.spawn(Some(node), "ticker", async move {
+        for _ in 0..5 {
+            time.sleep(MS).await;
+        }
+    });
+    assert!(world.run_until_met(|world| world.time().since_start() >= 2 * MS));
+    assert_eq!(world.time().since_start(), 2 * MS);
+    assert!(!world.run_until_met(|_| false));
+    assert_eq!(world.time().since_start(), 5 * MS);
+}
+
+#[test]
+fn a_world_has_the_given_network_configuration_and_seed_0() {
+    let configuration =
+        NetworkConfiguration { bind_latency: 7 * MS..7 * MS, ..NetworkConfiguration::fast_local() };
+    let world = SimWorld::new_with_network_config(configuration);
+    let address = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
+    let node = world.add_node("node", address);
+    let providers = world.providers(node);
+    let mut bound = world.spawn(Some(node), "binder", async move {
+        providers.network().bind_udp((address, 9).into()).await.map(drop).unwrap();
+    });
+    world.block_on(&mut bound).unwrap().unwrap();
+    assert_eq!((world.seed(), world.time().since_start()), (0, 7 * MS));
 }
 
 /// The order in which two tasks with equal deadlines continue.

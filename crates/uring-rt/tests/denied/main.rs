@@ -92,7 +92,11 @@ mod linux {
         filter::deny_io_uring(1).unwrap();
         let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build().unwrap();
         assert_eq!(runtime.info().driver(), Driver::Threads);
+        let refusal = Runtime::builder().driver(DriverChoice::Ring).build().unwrap_err().to_string();
+        assert_eq!(runtime.info().why_no_ring(), Some(refusal.as_str()));
         check_io(&runtime);
+        let chosen = Runtime::builder().driver(DriverChoice::Threads).build().unwrap();
+        assert_eq!(chosen.info().why_no_ring(), None);
     }
 
     /// Older seccomp filters of containers deny the calls that they do not know.

@@ -33,6 +33,31 @@ fn signal_reaches_every_receiver() {
     }
 }
 
+#[test]
+fn named_signals_have_the_numbers_of_the_system() {
+    for (signal, raw) in [
+        (Signal::INTERRUPT, RawSignal::INT),
+        (Signal::TERMINATE, RawSignal::TERM),
+        (Signal::HANGUP, RawSignal::HUP),
+        (Signal::QUIT, RawSignal::QUIT),
+        (Signal::WINDOW_CHANGE, RawSignal::WINCH),
+    ] {
+        assert_eq!(signal.number(), raw.as_raw());
+    }
+}
+
+#[test]
+fn ctrl_c_catches_an_interrupt_before_its_first_poll() {
+    for machine in machines() {
+        machine.world(|world| async move {
+            world.time().timeout(Duration::from_millis(1), world.process().ctrl_c()).await.unwrap_err();
+            let interrupted = world.process().ctrl_c();
+            kill_process(getpid(), RawSignal::INT).unwrap();
+            world.time().timeout(HANG_TIMEOUT, interrupted).await.unwrap().unwrap();
+        });
+    }
+}
+
 /// Two signals that are refused: the first cannot be caught, and a program cannot continue after the second.
 mod libc_signal {
     pub(super) const KILL: i32 = 9;

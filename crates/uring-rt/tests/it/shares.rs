@@ -31,6 +31,18 @@ fn start_worker(world: &UringProviders, shares: u32) -> (TaskQueue, Rc<Cell<u32>
     (queue, steps)
 }
 
+#[test]
+fn a_task_knows_its_queue() {
+    Machine::Threads.world(|world| async move {
+        let queue =
+            world.task().create_queue("other", TaskGroup::ROOT, Shares::new(1), Latency::NotImportant);
+        let own = world.clone();
+        let task = world.task().spawn_into(queue, "asker", async move { own.task().current_queue() });
+        assert_eq!(task.await.unwrap(), queue);
+        assert_ne!(world.task().current_queue(), queue);
+    });
+}
+
 /// With its old shares, the slow queue would wait until the busy one has run 1,000 times as long as itself.
 #[test]
 fn raised_shares_take_effect_at_once() {

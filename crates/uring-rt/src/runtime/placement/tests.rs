@@ -109,6 +109,12 @@ fn unusable_cpus_are_refused() {
 }
 
 #[test]
+fn a_quota_is_in_thousandths_of_a_processor() {
+    let millis = |quota| machine(&laptop(), "0-7", quota).quota_millis();
+    assert_eq!([None, Some("max 100000\n"), Some("250000 100000\n")].map(millis), [None, None, Some(2500)]);
+}
+
+#[test]
 fn a_quota_bounds_the_shards() {
     let shards = |quota| machine(&laptop(), "0-7", quota).shards();
     assert_eq!(shards(None), 8);
