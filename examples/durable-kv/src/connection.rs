@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use samestep_provider_traits::TcpStream;
 
 use crate::Error;
-use crate::resp::{self, NoRequest, Request};
+use crate::resp::{self, NoRequest, Request, Session};
 use crate::store::{Command, Reply};
 
 /// The source of the next reply.
@@ -23,18 +23,18 @@ pub async fn serve(
     execute: impl AsyncFn(usize, Vec<Command>) -> Result<Vec<Reply>, Error>,
 ) -> Result<(), Error> {
     let (mut received, mut input, mut output) = (Vec::with_capacity(CHUNK_BYTES), Vec::new(), Vec::new());
-    let (mut sources, mut is_resp3) = (Vec::new(), false);
+    let (mut sources, mut session) = (Vec::new(), Session::default());
     let mut batches: Vec<Vec<Command>> = (0..shard_count).map(|_| Vec::new()).collect();
     let mut replies: Vec<_> = (0..shard_count).map(|_| Vec::new().into_iter()).collect();
     while receive(&stream, &mut received).await? {
         input.extend_from_slice(&received);
         let mut rest = &input[..];
         let stop = loop {
-            sources.push(match resp::parse(&mut rest, &mut is_resp3) {
+            sources.push(match resp::parse(&mut rest, &mut session) {
                 Ok(Request::Command(command)) => {
                     let shard = crc32fast::hash(command.key()) as usize % shard_count;
                     batches[shard].push(command);
-                    Source::Shard { shard, is_resp3 }
+                    Source::Shard { shard, is_resp3: session.is_resp3 }
                 }
                 Ok(Request::Answered(reply)) => Source::Encoded(reply),
                 Err(stop) => break stop,

@@ -22,8 +22,17 @@ pub enum NoRequest {
     Refused(&'static str),
 }
 
-/// Takes the request at the start of `input`, an array of bulk strings. `HELLO 3` sets `is_resp3`.
-pub fn parse(input: &mut &[u8], is_resp3: &mut bool) -> Result<Request, NoRequest> {
+/// The state of one connection.
+#[derive(Debug, Default)]
+pub struct Session {
+    /// Whether the client has sent `HELLO 3`.
+    pub is_resp3: bool,
+    /// Whether the client has sent `MULTI`, and no `EXEC` or `DISCARD` since.
+    is_in_transaction: bool,
+}
+
+/// Takes the request at the start of `input`, an array of bulk strings.
+pub fn parse(input: &mut &[u8], session: &mut Session) -> Result<Request, NoRequest> {
     let (count, mut end) = parse_header(input, 0, b'*')?;
     if count > WORDS_MAX {
         return Err(TOO_LARGE);
@@ -41,16 +50,24 @@ pub fn parse(input: &mut &[u8], is_resp3: &mut bool) -> Result<Request, NoReques
     let is = |name: &str| words[0].eq_ignore_ascii_case(name.as_bytes());
     *input = &input[end..];
     Ok(match words[..] {
+        // A client may ignore the error of `MULTI`, and reconnects after a close. Either way, a part of its transaction would run.
+        [_] if is("MULTI") => {
+            session.is_in_transaction = true;
+            Request::Answered(NO_TRANSACTIONS)
+        }
+        [_] if session.is_in_transaction && (is("EXEC") || is("DISCARD")) => {
+            session.is_in_transaction = false;
+            Request::Answered(if is("EXEC") { NO_TRANSACTIONS } else { "+OK\r\n" })
+        }
+        _ if session.is_in_transaction => Request::Answered(IN_TRANSACTION),
         [_, key] if is("GET") => Request::Command(Command::new(GET, key, b"")),
         [_, key, value] if is("SET") => Request::Command(Command::new(SET, key, value)),
         [_, key] if is("DEL") => Request::Command(Command::new(DELETE, key, b"")),
         [_] if is("PING") => Request::Answered("+PONG\r\n"),
         [_, b"3"] if is("HELLO") => {
-            *is_resp3 = true;
+            session.is_resp3 = true;
             Request::Answered("%1\r\n$5\r\nproto\r\n:3\r\n")
         }
-        // Otherwise, the commands of the transaction would run one by one.
-        [_] if is("MULTI") => return Err(NoRequest::Refused(NO_TRANSACTIONS)),
         _ => Request::Answered(UNKNOWN_COMMAND),
     })
 }
@@ -96,4 +113,6 @@ const DIGITS_MAX: usize = 9;
 const TOO_LARGE: NoRequest = NoRequest::Refused("-ERR a request may have at most 1 MiB and 64 words\r\n");
 const MALFORMED: NoRequest = NoRequest::Refused("-ERR a request must be a RESP array of bulk strings\r\n");
 const NO_TRANSACTIONS: &str = "-ERR this server has no transactions: use a pipeline without MULTI\r\n";
-const UNKNOWN_COMMAND: &str = "-ERR unknown command: use GET key, SET key value, DEL key or PING\r\n";
+const IN_TRANSACTION: &str = "-ERR no command runs after MULTI: send DISCARD first\r\n";
+const UNKNOWN_COMMAND: &str =
+    "-ERR unknown command or arguments: use GET key, SET key value, DEL key or PING\r\n";

@@ -1,11 +1,11 @@
 //! The parser, on requests that are cut, changed or too large.
 
-use samestep_durable_kv::resp::{NoRequest, Request};
+use samestep_durable_kv::resp::{NoRequest, Request, Session};
 
 use crate::request;
 
 fn parse(input: &mut &[u8]) -> Result<Request, NoRequest> {
-    samestep_durable_kv::resp::parse(input, &mut false)
+    samestep_durable_kv::resp::parse(input, &mut Session::default())
 }
 
 #[test]
@@ -48,5 +48,17 @@ fn other_commands_get_an_error() {
         let outcome = parse(&mut &request(words)[..]);
         assert!(matches!(outcome, Ok(Request::Answered(reply)) if reply.starts_with("-ERR")), "{words:?}");
     }
-    assert!(matches!(parse(&mut &request(&["MULTI"])[..]), Err(NoRequest::Refused(_))));
+}
+
+#[test]
+fn no_command_of_a_transaction_runs() {
+    for end in ["EXEC", "discard"] {
+        let mut session = Session::default();
+        let requests: [&[&str]; 5] = [&["MULTI"], &["SET", "a", "1"], &["DEL", "b"], &[end], &["GET", "a"]];
+        let runs = requests.map(|words| {
+            let parsed = samestep_durable_kv::resp::parse(&mut &request(words)[..], &mut session);
+            matches!(parsed.expect("the connection must stay open"), Request::Command(_))
+        });
+        assert_eq!(runs, [false, false, false, false, true]);
+    }
 }
