@@ -101,6 +101,7 @@ fn the_sweep_finds_a_late_worker_among_idle_threads_and_before_the_branch_point(
         format!("{own} {idle} micros = 990000; race();"),
         format!("pool(); {idle} {own} micros = 300000; pooled_race();"),
         format!("{own} pool(); usleep(100000); pooled_race();"),
+        format!("{own} micros = 600000; announced_race();"),
         format!("{own} {timed}"),
         format!(r#"if (!fork()) return !!work("up"); usleep(300000); {own} micros = 0; check();"#),
     ] {
@@ -128,7 +129,7 @@ fn runner_with(body: &str) -> Result<Project, Missing> {
 }
 
 fn compile(project: &Project, source: &str) {
-    let headers = ["fcntl", "pthread", "stdio", "stdlib", "sys/stat", "time", "unistd"];
+    let headers = ["fcntl", "pthread", "semaphore", "stdio", "stdlib", "sys/stat", "time", "unistd"];
     let headers = headers.map(|it| format!("#include <{it}.h>\n")).concat();
     c::compile(&project.path(""), "subject", &(headers + source), &["-g", "-w", "-pthread"]);
 }
@@ -166,5 +167,10 @@ void race(void) { pthread_t other; pthread_create(&other, 0, work, "up"); check(
 void *serve(void *unused) { char job; read(jobs[0], &job, 1); return work("up"); }
 void pool(void) { pthread_t other; pipe(jobs); pthread_create(&other, 0, serve, 0); }
 void pooled_race(void) { write(jobs[1], "", 1); check(); }
+void *announce(void *started) { sem_post(started); return work("up"); }
+void announced_race(void) {
+    pthread_t other; sem_t started; sem_init(&started, 0, 0);
+    pthread_create(&other, 0, announce, &started); sem_wait(&started); check();
+}
 int main(void) { BODY }
 "#;

@@ -21,6 +21,25 @@ fn python_names_its_lines() {
     );
 }
 
+/// `Thread.start` waits for a signal of the new thread, which holds the interpreter's lock until its work is done.
+#[test]
+fn a_new_thread_of_python_is_late_for_any_sleep_below_the_limit() {
+    require!(installed("python3"));
+    for work in ["done.append(1)", "done.append(open('/tmp/up', 'w'))"] {
+        for seconds in [0.003, 0.02, 0.1, 0.3, 0.9] {
+            let project = require!(Project::new(""));
+            let start = format!("threading.Thread(target=lambda: {work}).start()");
+            project.write(
+                "late.py",
+                &format!(
+                    "import threading, time\ndone = []\n{start}\ntime.sleep({seconds})\nassert done, 'late'"
+                ),
+            );
+            project.expect("flaky --runs 12 --shrink 0 -- python3 -S late.py", 1, "AssertionError: late");
+        }
+    }
+}
+
 #[test]
 fn an_idle_event_loop_names_its_next_callback() {
     require!(installed("node"));

@@ -42,8 +42,11 @@ pub(crate) fn around_call(number: i64, call: impl FnOnce()) {
         return;
     }
     call();
-    if (TIMED_WAITS.contains(&number) || has_rivals()) && !is_killed() {
-        maybe_stall(HitKind::AfterCall(short));
+    if (TIMED_WAITS.contains(&number) || has_rivals())
+        && !is_killed()
+        && let Some((site, time)) = decide(HitKind::AfterCall(short), current())
+    {
+        wakes::around_stall(short, || sleep(site, time));
     }
 }
 

@@ -59,6 +59,22 @@ pub(super) fn around_call(number: u16, call: impl FnOnce()) {
     }
 }
 
+/// Runs `stall`, which follows the system call with this number. If another thread begins to sleep meanwhile, the end of the stall is a wake.
+pub(super) fn around_stall(number: u16, stall: impl FnOnce()) {
+    let earlier = with(|process| process.kernel.wait_deadlines());
+    stall();
+    let is_wake = with(|process| {
+        let end_min = process.kernel.clocks().monotonic + SLEEP_LEFT_MIN;
+        let is_new = |deadline: &Duration| *deadline >= end_min && earlier.binary_search(deadline).is_err();
+        process.kernel.wait_deadlines().iter().any(is_new)
+            && !process.is_of_go()
+            && !process.kernel.thread(current()).signals.is_killed
+    });
+    if is_wake {
+        maybe_stall(HitKind::Wake(number));
+    }
+}
+
 /// The running thread has slept from `began` until `now`.
 fn report_overlaps(began: Duration, now: Duration) {
     let me = current();
@@ -102,5 +118,7 @@ impl Process {
 const LEAD: Duration = Duration::from_millis(5);
 /// A shorter sleep is a part of a lock.
 const SLEEP_MIN: Duration = Duration::from_micros(500);
+/// Longer than each wait of Python for the interpreter's lock, which the stalled thread may hold.
+const SLEEP_LEFT_MIN: Duration = Duration::from_millis(6);
 const SITES_MAX: usize = 64;
 const SIGURG: u8 = 23;

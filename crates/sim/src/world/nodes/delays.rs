@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use samestep_provider_traits::simulator::{CALL_SITE_THREADS, FIRST_CLOCK_SITE, FIRST_EXIT_SITE};
+use samestep_provider_traits::simulator::{
+    CALL_SITE_THREADS, FIRST_CLOCK_SITE, FIRST_EXIT_SITE, FIRST_WAKE_SITE,
+};
 
 use crate::random::stream::{Stream, scale};
 
@@ -14,6 +16,8 @@ pub(crate) struct Delays {
     pub(crate) parts: u64,
     /// Whether all other decisions about threads have their default outcome. A failure then has a short story.
     pub(crate) has_plain_order: bool,
+    /// Whether only the delays at wakes are parts of the total. Each other one only lets the other threads run until they wait.
+    pub(crate) has_short_calls: bool,
     /// Whether a program that has started before the faults has no delays at its system calls, as in older replay lines.
     pub(crate) spares_running_programs: bool,
     /// Set if they decide the order of threads. Breakpoints then stay, and stalls always overlap.
@@ -49,6 +53,9 @@ impl Delays {
             Some(spread) => spread.apply(self.total / self.parts.max(1), seed, site, random).min(total),
         };
         let left = total.saturating_sub(spent);
+        if self.has_short_calls && !is_wake(site) {
+            return self.limit(SHORT_CALL.min(left), spent);
+        }
         // Equal delays of two threads would cancel each other.
         let length =
             if self.parts == 0 { left } else { (part - part / 4 + scale(random, part / 2 + 1)).min(left) };
@@ -98,6 +105,11 @@ pub(crate) fn is_clock(site: u32) -> bool {
     site.wrapping_sub(FIRST_CLOCK_SITE) < CALL_SITE_THREADS
 }
 
+/// Whether this site has the wakes of one thread during the sleeps of others.
+pub(crate) fn is_wake(site: u32) -> bool {
+    site.wrapping_sub(FIRST_WAKE_SITE) < CALL_SITE_THREADS
+}
+
 pub(crate) fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
@@ -119,6 +131,8 @@ fn rounding_unit(length: u64) -> u64 {
 
 /// The ratio of the longest delay to the shortest one, if they have a spread.
 const RANGE: u64 = 1024;
+/// A thread of Python must wait 5 ms for the interpreter's lock before it can demand that lock.
+const SHORT_CALL: u64 = 7_000;
 /// An exit waits for the stalls of the other threads.
 const EXIT_PARTS: u64 = 3;
 

@@ -12,7 +12,8 @@ use samestep_provider_traits::simulator::{
 };
 
 use crate::random::choice::{Tape, code_key};
-use crate::random::setup_sites::{DELAY_PARTS, PLAIN_ORDER, VARIANT, key};
+use crate::random::setup_sites::{DELAY_PARTS, PLAIN_ORDER, SHORT_CALLS, VARIANT, key};
+use crate::world::nodes::delays::is_wake;
 use crate::world::nodes::wakes::{Period, Wakes};
 
 /// One run of a sweep.
@@ -56,14 +57,17 @@ pub(in crate::campaign::search) fn has_threads(wakes: &Wakes, position: u64) -> 
 /// The runs from `point` for the events of a worker before the mark at `end`. In the first, only its wakes are late,
 /// because a late start uses up much of the limit, and changes the later waits.
 fn runs_of(sites: &Sites<'_>, point: Option<u64>, end: u64, limit: u64) -> impl Iterator<Item = LateWorker> {
-    let chosen = |is_wanted: fn(u32) -> bool| -> Sites<'_> {
-        sites.iter().copied().filter(|it| is_wanted(it.0)).collect()
+    let run = |is_wanted: fn(u32) -> bool| {
+        run_of(&sites.iter().copied().filter(|it| is_wanted(it.0)).collect(), point, end, limit)
     };
-    let wakes =
-        chosen(|site| !(FIRST_CALL_SITE..FIRST_WAKE_SITE).contains(&site) && site < FIRST_OVERSLEEP_SITE);
-    let has_start = run_of(&chosen(is_start), point, end, limit).is_some();
-    let all = has_start.then(|| chosen(|site| site < FIRST_OVERSLEEP_SITE));
-    [Some(wakes), all].into_iter().flatten().filter_map(move |sites| run_of(&sites, point, end, limit))
+    let runs = if run(is_start).is_some() {
+        let first =
+            run(|site| !is_start(site) && site < FIRST_OVERSLEEP_SITE).map(LateWorker::with_short_calls);
+        [first, run(|site| site < FIRST_OVERSLEEP_SITE)]
+    } else {
+        [run(|site| site < FIRST_CALL_SITE || is_wake(site)), None]
+    };
+    runs.into_iter().flatten()
 }
 
 /// The run in which the delays at these sites outlast each sleep that overlaps them.
@@ -96,6 +100,17 @@ impl LateWorker {
         // A single delay is exact, so it outlasts a sleep that is only a little below the limit.
         tape.extend((parts > 1).then_some((key(DELAY_PARTS), parts)));
         Self { point, tape }
+    }
+
+    /// A creator can wait for a signal of its new thread, and sleep only then. The thread may have done its work by that time,
+    /// without any wait. So it stalls briefly after each signal, and the end of such a stall counts as a wake.
+    fn with_short_calls(mut self) -> Self {
+        let sites = self.tape.range(code_key(FIRST_CALL_SITE)..code_key(FIRST_WAKE_SITE));
+        for site in sites.map(|(key, _)| key.place).collect::<Vec<_>>() {
+            self.tape.extend([(code_key(site), 1), (key(SHORT_CALLS), 1)]);
+            self.tape.entry(code_key(FIRST_WAKE_SITE + site % CALL_SITE_THREADS)).or_insert(1);
+        }
+        self
     }
 }
 
