@@ -9,9 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use samestep_provider_traits::{
-    JoinError, JoinHandle, NetworkProvider, Providers, TaskProvider, TimeProvider,
-};
+use samestep_provider_traits::{JoinError, JoinHandle, NetworkProvider, TaskProvider, TimeProvider};
 use samestep_sim::{
     Event, NetworkConfiguration, NetworkFaults, NodeId, SchedulePolicy, SimRandomProvider, SimTaskProvider,
     SimTimeProvider, SimWorld, WorldConfig,

@@ -26,26 +26,20 @@ pub(super) fn run_text(
     run: &FailedRun,
     directory: Option<&FailureDirectory>,
 ) -> String {
-    explain(
-        scenario,
-        run,
-        |_, _| {},
-        |parts, explanation| {
-            let mut output = heading(run) + &parts.whole();
-            let command = test.replay_command(&run.short_line());
-            let _ = writeln!(output, "  reproduce with: {command}");
-            if run.short_line() != run.line() {
-                output += LONG_LINE;
-            }
-            match directory {
-                Some(directory) => {
-                    output += &directory.write(&explanation.files(&output, &run.line(), &command))
-                }
-                None => _ = writeln!(output, "  view with:      SIM_TIMELINE=run.html {command}"),
-            }
-            output
-        },
-    )
+    let finish = |parts: Parts, explanation: &Explanation<'_>| {
+        let mut output = heading(run) + &parts.whole();
+        let command = test.replay_command(&run.short_line());
+        let _ = writeln!(output, "  reproduce with: {command}");
+        if run.short_line() != run.line() {
+            output += LONG_LINE;
+        }
+        match directory {
+            Some(directory) => output += &directory.write(&explanation.files(&output, &run.line(), &command)),
+            None => _ = writeln!(output, "  view with:      SIM_TIMELINE=run.html {command}"),
+        }
+        output
+    };
+    explain(scenario, run, |_, _| {}, finish)
 }
 
 /// Repeats a run that failed in a search, and calls `finish` with its text and its explanation. If the repetition is
