@@ -21,7 +21,7 @@ fn python_names_its_lines() {
     );
 }
 
-/// `Thread.start` waits for a signal of the new thread, which holds the interpreter's lock until its work is done.
+/// `Thread.start` waits for a notification from the new thread, which holds the interpreter's lock until its work is done.
 #[test]
 fn a_new_thread_of_python_is_late_for_any_sleep_below_the_limit() {
     require!(installed("python3"));

@@ -54,7 +54,7 @@ pub(in crate::campaign::search) fn has_threads(wakes: &Wakes, position: u64) -> 
     workers.len() > 1 || later.clone().any(|(site, _)| is_start(*site))
 }
 
-/// The runs from `point` for the events of a worker before the mark at `end`. In the first, only its wakes are late,
+/// The runs from `point` for the events of a worker before the mark at `end`. In the first, only its wakes are long delays,
 /// because a late start uses up much of the limit, and changes the later waits.
 fn runs_of(sites: &Sites<'_>, point: Option<u64>, end: u64, limit: u64) -> impl Iterator<Item = LateWorker> {
     let run = |is_wanted: fn(u32) -> bool| {
@@ -102,8 +102,8 @@ impl LateWorker {
         Self { point, tape }
     }
 
-    /// A creator can wait for a signal of its new thread, and sleep only then. The thread may have done its work by that time,
-    /// without any wait. So it stalls briefly after each signal, and the end of such a stall counts as a wake.
+    /// A thread can wait until its new thread notifies it, and only then sleep. By that time, the new thread may have finished its
+    /// work. So the new thread stalls briefly after each `futex` call, and the end of such a stall can count as a wake.
     fn with_short_calls(mut self) -> Self {
         let sites = self.tape.range(code_key(FIRST_CALL_SITE)..code_key(FIRST_WAKE_SITE));
         for site in sites.map(|(key, _)| key.place).collect::<Vec<_>>() {
