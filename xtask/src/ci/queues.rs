@@ -97,6 +97,13 @@ pub(super) fn run(jobs: &[Job], notes: &[String]) -> Result<ExitCode, Box<dyn Er
         log_dir().display(),
         failed[0]
     ))?;
+    let disk = rustix::fs::statvfs(log_dir())?;
+    let free = disk.f_bavail.saturating_mul(disk.f_frsize) / 1_000_000;
+    if free < FREE_MEGABYTES_MIN {
+        print_line(format_args!(
+            "The disk has only {free} MB free, which may be the cause. A run of all rows needs about 15 GB."
+        ))?;
+    }
     Ok(ExitCode::FAILURE)
 }
 
@@ -139,3 +146,6 @@ pub(super) fn skip(line: &str) -> Option<&str> {
         .filter(|rest| rest.split(' ').next().is_some_and(|lane| lane.contains('/')));
     of_test.or(of_lane)
 }
+
+/// Below this, a link or a test can fail for lack of space, and its error may not say so.
+const FREE_MEGABYTES_MIN: u64 = 2_000;
