@@ -101,12 +101,44 @@ fn the_sweep_finds_a_late_worker_among_idle_threads_and_before_the_branch_point(
         format!("{own} {idle} micros = 990000; race();"),
         format!("pool(); {idle} {own} micros = 300000; pooled_race();"),
         format!("{own} pool(); usleep(100000); pooled_race();"),
-        format!("{own} micros = 600000; announced_race();"),
         format!("{own} {timed}"),
         format!(r#"if (!fork()) return !!work("up"); usleep(300000); {own} micros = 0; check();"#),
     ] {
         let project = require!(runner_with(&body));
         project.expect("flaky --runs 5 --shrink 0 -- ./subject", 1, "the worker is late");
+    }
+}
+
+/// The test waits until its worker says that it is ready, and only then sleeps.
+#[test]
+fn the_sweep_finds_a_worker_that_is_late_after_any_notification() {
+    let workers = [
+        "pthread_create(&other, 0, notify, 0);",
+        "if (!fork()) _exit(!!notify(0));",
+        "pipe(jobs); pthread_create(&other, 0, notify, jobs); sleep(2); write(jobs[1], &byte, 1);",
+    ];
+    let pair = "socketpair(AF_UNIX, SOCK_STREAM, 0, ends)";
+    let read = "read(ends[0], &byte, 1)";
+    let listener = "ends[0] = socket(AF_UNIX, SOCK_STREAM, 0); bind(ends[0], NAME); listen(ends[0], 1)";
+    let channels = [
+        ("sem_init(ready, 1, 0)", "sem_post(ready)", "sem_wait(ready)"),
+        ("pipe(ends)", "write(ends[1], &byte, 1)", read),
+        ("pipe(ends)", "writev(ends[1], &part, 1)", read),
+        (pair, "send(ends[1], &byte, 1, 0)", read),
+        (pair, "sendmsg(ends[1], &(struct msghdr){.msg_iov = &part, .msg_iovlen = 1}, 0)", read),
+        (pair, "shutdown(ends[1], SHUT_WR)", read),
+        (listener, "connect(socket(AF_UNIX, SOCK_STREAM, 0), NAME)", "accept(ends[0], 0, 0)"),
+        ("", "kill(test, SIGUSR1)", "sigwaitinfo(&signals, 0)"),
+        ("", "tgkill(test, test, SIGUSR1)", "sigwaitinfo(&signals, 0)"),
+    ];
+    for start in workers {
+        for (open, notify, wait) in channels {
+            let project = require!(Project::new(""));
+            let body = format!("{open}; {start} {wait};");
+            compile(&project, &NOTIFIER.replace("NOTIFY", notify).replace("BODY", &body));
+            println!("{start} {notify}");
+            project.expect("flaky --runs 8 --shrink 0 -- ./subject", 1, "the worker is late");
+        }
     }
 }
 
@@ -129,7 +161,7 @@ fn runner_with(body: &str) -> Result<Project, Missing> {
 }
 
 fn compile(project: &Project, source: &str) {
-    let headers = ["fcntl", "pthread", "semaphore", "stdio", "stdlib", "sys/stat", "time", "unistd"];
+    let headers = ["fcntl", "pthread", "stdio", "stdlib", "sys/stat", "time", "unistd"];
     let headers = headers.map(|it| format!("#include <{it}.h>\n")).concat();
     c::compile(&project.path(""), "subject", &(headers + source), &["-g", "-w", "-pthread"]);
 }
@@ -167,10 +199,26 @@ void race(void) { pthread_t other; pthread_create(&other, 0, work, "up"); check(
 void *serve(void *unused) { char job; read(jobs[0], &job, 1); return work("up"); }
 void pool(void) { pthread_t other; pipe(jobs); pthread_create(&other, 0, serve, 0); }
 void pooled_race(void) { write(jobs[1], "", 1); check(); }
-void *announce(void *started) { sem_post(started); return work("up"); }
-void announced_race(void) {
-    pthread_t other; sem_t started; sem_init(&started, 0, 0);
-    pthread_create(&other, 0, announce, &started); sem_wait(&started); check();
-}
 int main(void) { BODY }
+"#;
+
+const NOTIFIER: &str = r#"
+#include <semaphore.h>
+#include <signal.h>
+#include <sys/mman.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#define NAME &(struct sockaddr){AF_UNIX, "\0test"}, sizeof(struct sockaddr)
+#define tgkill(...) syscall(SYS_tgkill, __VA_ARGS__)
+char byte; struct iovec part = {&byte, 1}; int ends[2], jobs[2], test; sem_t *ready; sigset_t signals;
+void *notify(void *has_jobs) { if (has_jobs) read(jobs[0], &byte, 1); NOTIFY; mkdir("up", 0700); return 0; }
+int main(void) {
+    pthread_t other; test = getpid();
+    ready = mmap(0, sizeof *ready, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    sigaddset(&signals, SIGUSR1); sigprocmask(SIG_BLOCK, &signals, 0);
+    BODY
+    usleep(600000);
+    if (access("up", F_OK)) { puts("the worker is late"); return 1; }
+}
 "#;

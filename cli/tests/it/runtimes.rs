@@ -41,6 +41,38 @@ fn a_new_thread_of_python_is_late_for_any_sleep_below_the_limit() {
 }
 
 #[test]
+fn a_pooled_thread_of_python_is_late_after_it_sets_an_event() {
+    require!(installed("python3"));
+    for idle in [0.0, 0.05, 2.0] {
+        let project = require!(Project::new(""));
+        let source = format!(
+            "import concurrent.futures, threading, time
+pool, started, done = concurrent.futures.ThreadPoolExecutor(1), threading.Event(), []
+pool.submit(int).result(); time.sleep({idle})
+pool.submit(lambda: (started.set(), done.append(1))); started.wait(); time.sleep(0.3)
+assert done, 'late'"
+        );
+        project.write("late.py", &source);
+        project.expect("flaky --runs 12 --shrink 0 -- python3 -S late.py", 1, "AssertionError: late");
+    }
+}
+
+/// The child's main thread prints the line, and the other threads of its runtime are newer.
+#[test]
+fn a_child_of_node_is_late_after_its_first_line() {
+    require!(installed("node"));
+    let project = require!(Project::new(""));
+    project.write("child.js", "console.log('ready'); require('fs').mkdirSync('/tmp/up');");
+    project.write(
+        "late.js",
+        "const check = () => require('assert')(require('fs').existsSync('/tmp/up'), 'the child is late');
+        const child = require('child_process').spawn(process.execPath, ['child.js']);
+        child.stdout.once('data', () => setTimeout(check, 300));",
+    );
+    project.expect("flaky --runs 12 --shrink 0 -- node late.js", 1, "the child is late");
+}
+
+#[test]
 fn an_idle_event_loop_names_its_next_callback() {
     require!(installed("node"));
     let text = "const fs = require('fs')\nfs.writeFile('up', '', () => {})\nsetTimeout(function check() {\n  fs.statSync('up')\n}, 3)";

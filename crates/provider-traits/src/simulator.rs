@@ -162,6 +162,10 @@ pub const FIRST_CLOCK_SITE: u32 = FIRST_CALL_SITE + 1025 * CALL_SITE_THREADS;
 pub const FIRST_WAKE_SITE: u32 = FIRST_CLOCK_SITE + CALL_SITE_THREADS;
 /// The first site in the row for the end of a main thread's own sleep.
 pub const FIRST_OVERSLEEP_SITE: u32 = FIRST_WAKE_SITE + CALL_SITE_THREADS;
+/// The first site in the row for the end of a stall during which another thread has begun to sleep.
+pub const FIRST_RESUME_SITE: u32 = FIRST_OVERSLEEP_SITE + CALL_SITE_THREADS;
+/// The first site of the row after futex(2).
+pub const FIRST_FUTEX_SITE: u32 = FIRST_CALL_SITE + (2 * 202 + 2) * CALL_SITE_THREADS;
 /// The first site of the row before exit_group(2).
 pub const FIRST_EXIT_SITE: u32 = FIRST_CALL_SITE + (2 * 231 + 1) * CALL_SITE_THREADS;
 
@@ -209,6 +213,8 @@ pub struct SiteHit {
     pub is_leader: bool,
     /// Whether another thread of the node is stalled.
     pub is_during_stall: bool,
+    /// A delay is of use only if it outlasts this rest of another thread's sleep. It is zero at most sites.
+    pub sleep: Duration,
 }
 
 /// A fault at a code site.

@@ -108,6 +108,8 @@ pub enum HitKind {
     Wake(u16),
     /// After a call in which the main thread of a process has slept.
     Oversleep(u16),
+    /// The end of a stall after this call, if another thread has begun to sleep meanwhile. The duration is the rest of that sleep.
+    Resume(u16, Duration),
     /// Before a read of a clock, unless that is a system call with a site of its own.
     ClockRead,
 }

@@ -3,6 +3,7 @@
 use std::cell::OnceCell;
 use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 use samestep_provider_traits::simulator::{
     self, Simulator, SiteAction, SiteHit, SiteNote, SitePlan, ThreadEvent,
@@ -79,7 +80,8 @@ impl Sites {
 
     pub(super) fn decide(&self, hit: &Hit) -> Option<SiteFault> {
         let Hit { site, is_leader, is_during_stall, .. } = *hit;
-        let action = self.simulator.decide_site(SiteHit { site, is_leader, is_during_stall })?;
+        let sleep = if let HitKind::Resume(_, rest) = hit.kind { rest } else { Duration::ZERO };
+        let action = self.simulator.decide_site(SiteHit { site, is_leader, is_during_stall, sleep })?;
         self.simulator.log_site_fault(action, describe(hit, action).unwrap_or_default());
         let SiteAction::Stall(time) = action else { return Some(SiteFault::Kill) };
         Some(SiteFault::Stall(time))
@@ -140,7 +142,10 @@ fn describe(hit: &Hit, action: SiteAction) -> Option<ThreadEvent> {
         HitKind::ClockRead => format!("stalls for {time} before it reads the clock"),
         HitKind::Start => format!("starts {time} late, after its creation"),
         HitKind::BeforeCall(number) => format!("stalls for {time} before {}", name(number)),
-        HitKind::AfterCall(number) | HitKind::Wake(number) | HitKind::Oversleep(number) => {
+        HitKind::AfterCall(number)
+        | HitKind::Wake(number)
+        | HitKind::Oversleep(number)
+        | HitKind::Resume(number, _) => {
             format!("stalls for {time} after {}", name(number))
         }
     };

@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use samestep_provider_traits::simulator::{
-    CALL_SITE_THREADS, FIRST_CALL_SITE, FIRST_CLOCK_SITE, FIRST_OVERSLEEP_SITE, FIRST_WAKE_SITE,
+    CALL_SITE_THREADS, FIRST_CALL_SITE, FIRST_CLOCK_SITE, FIRST_OVERSLEEP_SITE, FIRST_RESUME_SITE,
+    FIRST_WAKE_SITE,
 };
 
 use super::{current, question, recorded_stack, report, stall, wakes, with, with_kernel};
@@ -199,6 +200,7 @@ pub(super) fn site_of(kind: HitKind, thread: ThreadId) -> u32 {
         HitKind::AfterCall(number) => 2 * number + 2,
         HitKind::Wake(_) => return FIRST_WAKE_SITE + thread.number() % CALL_SITE_THREADS,
         HitKind::Oversleep(_) => return FIRST_OVERSLEEP_SITE + thread.number() % CALL_SITE_THREADS,
+        HitKind::Resume(..) => return FIRST_RESUME_SITE + thread.number() % CALL_SITE_THREADS,
         HitKind::ClockRead => return FIRST_CLOCK_SITE + thread.number() % CALL_SITE_THREADS,
     };
     FIRST_CALL_SITE + u32::from(row) * CALL_SITE_THREADS + thread.number() % CALL_SITE_THREADS

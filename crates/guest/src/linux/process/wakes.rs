@@ -31,8 +31,7 @@ pub(super) fn around_call(number: u16, call: impl FnOnce()) {
     call();
     let (waits_now, now) = with(state);
     if waits_now == waits {
-        // A stall at any futex can cost a new thread of Python the interpreter's lock.
-        if i64::from(number) == libc::SYS_futex {
+        if NOTIFICATIONS.contains(&i64::from(number)) {
             note_thread(site_of(HitKind::AfterCall(number), me), me);
         }
         return;
@@ -59,19 +58,26 @@ pub(super) fn around_call(number: u16, call: impl FnOnce()) {
     }
 }
 
-/// Runs `stall`, which follows the system call with this number. If another thread begins to sleep meanwhile, the end of the stall is a wake.
+/// Runs `stall`, which follows the system call with this number. If another thread begins to sleep meanwhile, the stall can go on.
 pub(super) fn around_stall(number: u16, stall: impl FnOnce()) {
     let earlier = with(|process| process.kernel.wait_deadlines());
     stall();
-    let is_wake = with(|process| {
-        let end_min = process.kernel.clocks().monotonic + SLEEP_LEFT_MIN;
-        let is_new = |deadline: &Duration| *deadline >= end_min && earlier.binary_search(deadline).is_err();
-        process.kernel.wait_deadlines().iter().any(is_new)
-            && !process.is_of_go()
-            && !process.kernel.thread(current()).signals.is_killed
+    let rest = with(|process| {
+        let now = process.kernel.clocks().monotonic;
+        let is_new = |deadline: &Duration| {
+            *deadline >= now + SLEEP_LEFT_MIN && earlier.binary_search(deadline).is_err()
+        };
+        let can_stall = !process.is_of_go() && !process.kernel.thread(current()).signals.is_killed;
+        process
+            .kernel
+            .wait_deadlines()
+            .into_iter()
+            .find(is_new)
+            .filter(|_| can_stall)
+            .map(|end| end.saturating_sub(now))
     });
-    if is_wake {
-        maybe_stall(HitKind::Wake(number));
+    if let Some(rest) = rest {
+        maybe_stall(HitKind::Resume(number, rest));
     }
 }
 
@@ -114,6 +120,21 @@ impl Process {
     }
 }
 
+/// With these calls, a worker tells the test that it is ready. A stall at any `futex` can also cost a thread of Python the
+/// interpreter's lock. `close` is absent, because a program calls it too often while it starts.
+const NOTIFICATIONS: [i64; 11] = [
+    libc::SYS_futex,
+    libc::SYS_write,
+    libc::SYS_writev,
+    libc::SYS_sendto,
+    libc::SYS_sendmsg,
+    libc::SYS_sendmmsg,
+    libc::SYS_connect,
+    libc::SYS_shutdown,
+    libc::SYS_kill,
+    libc::SYS_tkill,
+    libc::SYS_tgkill,
+];
 /// A test wakes its worker at most this long before its sleep begins.
 const LEAD: Duration = Duration::from_millis(5);
 /// A shorter sleep is a part of a lock.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use samestep_provider_traits::simulator::{
-    CALL_SITE_THREADS, FIRST_CLOCK_SITE, FIRST_EXIT_SITE, FIRST_WAKE_SITE,
+    CALL_SITE_THREADS, FIRST_CLOCK_SITE, FIRST_EXIT_SITE, FIRST_RESUME_SITE, FIRST_WAKE_SITE,
 };
 
 use crate::random::stream::{Stream, scale};
@@ -16,7 +16,7 @@ pub(crate) struct Delays {
     pub(crate) parts: u64,
     /// Whether all other decisions about threads have their default outcome. A failure then has a short story.
     pub(crate) has_plain_order: bool,
-    /// Whether only the delays at wakes are parts of the total. Each other one only lets the other threads run until they wait.
+    /// Whether only the delays during the sleep of another thread are parts of the total. Each other one only lets the other threads run until they wait.
     pub(crate) has_short_calls: bool,
     /// Whether a program that has started before the faults has no delays at its system calls, as in older replay lines.
     pub(crate) spares_running_programs: bool,
@@ -53,7 +53,7 @@ impl Delays {
             Some(spread) => spread.apply(self.total / self.parts.max(1), seed, site, random).min(total),
         };
         let left = total.saturating_sub(spent);
-        if self.has_short_calls && !is_wake(site) {
+        if self.has_short_calls && !is_wake(site) && !is_resume(site) {
             return self.limit(SHORT_CALL.min(left), spent);
         }
         // Equal delays of two threads would cancel each other.
@@ -108,6 +108,11 @@ pub(crate) fn is_clock(site: u32) -> bool {
 /// Whether this site has the wakes of one thread during the sleeps of others.
 pub(crate) fn is_wake(site: u32) -> bool {
     site.wrapping_sub(FIRST_WAKE_SITE) < CALL_SITE_THREADS
+}
+
+/// Whether this site has the ends of one thread's stalls during which another thread has begun to sleep.
+fn is_resume(site: u32) -> bool {
+    site.wrapping_sub(FIRST_RESUME_SITE) < CALL_SITE_THREADS
 }
 
 pub(crate) fn micros(time: Duration) -> u64 {

@@ -8,7 +8,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use samestep_provider_traits::simulator::{
-    CALL_SITE_THREADS, FIRST_CALL_SITE, FIRST_OVERSLEEP_SITE, FIRST_WAKE_SITE,
+    CALL_SITE_THREADS, FIRST_CALL_SITE, FIRST_FUTEX_SITE, FIRST_OVERSLEEP_SITE, FIRST_RESUME_SITE,
+    FIRST_WAKE_SITE,
 };
 
 use crate::random::choice::{Tape, code_key};
@@ -29,8 +30,10 @@ type Sites<'a> = Vec<(u32, &'a [Period])>;
 /// The runs for a command with these branch `points`, whose delays may add up to `limit` µs.
 pub(in crate::campaign::search) fn plan(wakes: &Wakes, points: &[u64], limit: u64) -> Vec<LateWorker> {
     let mut by_worker: BTreeMap<u32, Sites<'_>> = BTreeMap::new();
+    let mut sends = Sites::new();
     for (site, periods) in &wakes.sites {
-        by_worker.entry(worker_of(*site)).or_default().push((*site, periods));
+        let sites = if is_send(*site) { &mut sends } else { by_worker.entry(worker_of(*site)).or_default() };
+        sites.push((*site, periods));
     }
     let mut workers: Vec<Sites<'_>> = by_worker.into_values().collect();
     // A runtime creates its threads before the test creates its own.
@@ -43,8 +46,11 @@ pub(in crate::campaign::search) fn plan(wakes: &Wakes, points: &[u64], limit: u6
     let sleepers = workers.iter().flatten().filter(|(site, _)| *site >= FIRST_OVERSLEEP_SITE);
     let sleepers = sleepers.filter_map(|(site, periods)| oversleep(*site, periods, last, limit));
     let sleepers: Vec<LateWorker> = sleepers.take(SLEEPERS_MAX).collect();
-    let late = late.take(RUNS_MAX - early.len() - sleepers.len());
-    late.chain(early).chain(sleepers).collect()
+    // Sends are rare, so all threads share one run. It reaches a child process whose runtime has many newer threads.
+    let senders = run_of_notifications(&sends, last, limit);
+    let late = late.chain(workers.iter().filter_map(|sites| run_of_old_worker(sites, last, limit)));
+    let late = late.take(RUNS_MAX - senders.iter().len() - early.len() - sleepers.len());
+    late.chain(senders).chain(early).chain(sleepers).collect()
 }
 
 /// Whether a second thread or process starts or wakes after the mark at `position`.
@@ -57,9 +63,7 @@ pub(in crate::campaign::search) fn has_threads(wakes: &Wakes, position: u64) -> 
 /// The runs from `point` for the events of a worker before the mark at `end`. In the first, only its wakes are long delays,
 /// because a late start uses up much of the limit, and changes the later waits.
 fn runs_of(sites: &Sites<'_>, point: Option<u64>, end: u64, limit: u64) -> impl Iterator<Item = LateWorker> {
-    let run = |is_wanted: fn(u32) -> bool| {
-        run_of(&sites.iter().copied().filter(|it| is_wanted(it.0)).collect(), point, end, limit)
-    };
+    let run = |is_wanted| run_of(&chosen(sites, is_wanted), point, end, limit);
     let runs = if run(is_start).is_some() {
         let first =
             run(|site| !is_start(site) && site < FIRST_OVERSLEEP_SITE).map(LateWorker::with_short_calls);
@@ -68,6 +72,23 @@ fn runs_of(sites: &Sites<'_>, point: Option<u64>, end: u64, limit: u64) -> impl 
         [run(|site| site < FIRST_CALL_SITE || is_wake(site)), None]
     };
     runs.into_iter().flatten()
+}
+
+/// The run for the `futex` calls of a worker that does not start late, such as one of a pool. [`runs_of`] has those of the others.
+fn run_of_old_worker(sites: &Sites<'_>, point: Option<u64>, limit: u64) -> Option<LateWorker> {
+    let is_old = run_of(&chosen(sites, is_start), point, u64::MAX, limit).is_none();
+    run_of_notifications(&chosen(sites, is_futex), point, limit).filter(|_| is_old)
+}
+
+/// The run in which a thread is late after the calls at these sites, if a sleep overlaps them.
+fn run_of_notifications(sites: &Sites<'_>, point: Option<u64>, limit: u64) -> Option<LateWorker> {
+    let run = |sites: &Sites<'_>| run_of(sites, point, u64::MAX, limit);
+    let overlapped = sites.iter().copied().filter(|site| run(&vec![*site]).is_some()).collect();
+    run(&overlapped).map(LateWorker::with_short_calls)
+}
+
+fn chosen<'a>(sites: &Sites<'a>, is_wanted: fn(u32) -> bool) -> Sites<'a> {
+    sites.iter().copied().filter(|it| is_wanted(it.0)).collect()
 }
 
 /// The run in which the delays at these sites outlast each sleep that overlaps them.
@@ -102,13 +123,13 @@ impl LateWorker {
         Self { point, tape }
     }
 
-    /// A thread can wait until its new thread notifies it, and only then sleep. By that time, the new thread may have finished its
-    /// work. So the new thread stalls briefly after each `futex` call, and the end of such a stall can count as a wake.
+    /// A test can wait until its worker notifies it, and only then sleep. By that time, the worker may have finished its
+    /// work. So the worker stalls briefly after each notification, and for long if another thread begins to sleep meanwhile.
     fn with_short_calls(mut self) -> Self {
         let sites = self.tape.range(code_key(FIRST_CALL_SITE)..code_key(FIRST_WAKE_SITE));
         for site in sites.map(|(key, _)| key.place).collect::<Vec<_>>() {
-            self.tape.extend([(code_key(site), 1), (key(SHORT_CALLS), 1)]);
-            self.tape.entry(code_key(FIRST_WAKE_SITE + site % CALL_SITE_THREADS)).or_insert(1);
+            let resume = FIRST_RESUME_SITE + site % CALL_SITE_THREADS;
+            self.tape.extend([(code_key(site), 1), (code_key(resume), 1), (key(SHORT_CALLS), 1)]);
         }
         self
     }
@@ -116,6 +137,15 @@ impl LateWorker {
 
 const fn is_start(site: u32) -> bool {
     site.wrapping_sub(FIRST_CALL_SITE) < CALL_SITE_THREADS
+}
+
+const fn is_futex(site: u32) -> bool {
+    site.wrapping_sub(FIRST_FUTEX_SITE) < CALL_SITE_THREADS
+}
+
+/// Whether this site follows a call that sends data or a signal. Beside those, the run without faults reports only `futex`.
+const fn is_send(site: u32) -> bool {
+    FIRST_CALL_SITE <= site && site < FIRST_WAKE_SITE && !is_start(site) && !is_futex(site)
 }
 
 /// The first site of the thread that has `site`. Each site of a goroutine counts as a worker of its own.
