@@ -43,7 +43,7 @@ fn a_new_thread_of_python_is_late_for_any_sleep_below_the_limit() {
 #[test]
 fn a_pooled_thread_of_python_is_late_after_it_sets_an_event() {
     require!(installed("python3"));
-    for idle in [0.0, 0.05, 2.0] {
+    for (idle, seed) in [0.0, 0.05, 2.0].into_iter().flat_map(|idle| (0..3).map(move |seed| (idle, seed))) {
         let project = require!(Project::new(""));
         let source = format!(
             "import concurrent.futures, threading, time
@@ -53,7 +53,11 @@ pool.submit(lambda: (started.set(), done.append(1))); started.wait(); time.sleep
 assert done, 'late'"
         );
         project.write("late.py", &source);
-        project.expect("flaky --runs 12 --shrink 0 -- python3 -S late.py", 1, "AssertionError: late");
+        project.expect(
+            &format!("flaky --seed {seed} --runs 12 --shrink 0 -- python3 -S late.py"),
+            1,
+            "AssertionError: late",
+        );
     }
 }
 

@@ -163,7 +163,7 @@ pub(super) fn maybe_stall(kind: HitKind) {
 }
 
 /// Returns the site and its delay, if this hit has one.
-fn decide(kind: HitKind, thread: ThreadId) -> Option<(u32, Duration)> {
+pub(super) fn decide(kind: HitKind, thread: ThreadId) -> Option<(u32, Duration)> {
     let site = site_of(kind, thread);
     let mode = mode_of(site);
     if mode == SiteMode::Survey {

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::delays::{maybe_stall, site_of};
+use super::delays::{decide, maybe_stall, site_of, sleep};
 use super::{Process, current, report, with};
 use crate::linux::kernel::{ThreadId, Wakeup};
 use crate::linux::wire::{HitKind, Report, SiteReport};
@@ -58,26 +58,16 @@ pub(super) fn around_call(number: u16, call: impl FnOnce()) {
     }
 }
 
-/// Runs `stall`, which follows the system call with this number. If another thread begins to sleep meanwhile, the stall can go on.
+/// Runs `stall`, which follows the system call with this number. It can then go on for each sleep that another thread has begun meanwhile.
 pub(super) fn around_stall(number: u16, stall: impl FnOnce()) {
-    let earlier = with(|process| process.kernel.wait_deadlines());
+    let deadlines = || with(|process| process.kernel.wait_deadlines());
+    let mut earlier = deadlines();
     stall();
-    let rest = with(|process| {
-        let now = process.kernel.clocks().monotonic;
-        let is_new = |deadline: &Duration| {
-            *deadline >= now + SLEEP_LEFT_MIN && earlier.binary_search(deadline).is_err()
-        };
-        let can_stall = !process.is_of_go() && !process.kernel.thread(current()).signals.is_killed;
-        process
-            .kernel
-            .wait_deadlines()
-            .into_iter()
-            .find(is_new)
-            .filter(|_| can_stall)
-            .map(|end| end.saturating_sub(now))
-    });
-    if let Some(rest) = rest {
-        maybe_stall(HitKind::Resume(number, rest));
+    while let Some(rest) = with(|process| process.rest_of_new_sleep(&earlier, current()))
+        && let Some((site, time)) = decide(HitKind::Resume(number, rest), current())
+    {
+        earlier = deadlines();
+        sleep(site, time);
     }
 }
 
@@ -114,6 +104,16 @@ fn note(site: u32, thread: Option<ThreadId>) {
 }
 
 impl Process {
+    /// The time until the next deadline that is not among the `earlier` ones, if `thread` can stall for it.
+    fn rest_of_new_sleep(&mut self, earlier: &[Duration], thread: ThreadId) -> Option<Duration> {
+        if self.is_of_go() || self.kernel.thread(thread).signals.is_killed {
+            return None;
+        }
+        let now = self.kernel.clocks().monotonic;
+        let new = self.kernel.wait_deadlines().into_iter().filter(|it| earlier.binary_search(it).is_err());
+        new.map(|end| end.saturating_sub(now)).find(|rest| *rest >= SLEEP_LEFT_MIN)
+    }
+
     /// Go preempts its goroutines with this signal, which few other programs handle.
     fn is_of_go(&self) -> bool {
         self.kernel.process.signals.action(SIGURG).has_handler()

@@ -141,9 +141,8 @@ impl CodeSites {
         let (delays, spent, seed) = (self.allowed.delays, self.seen.delayed, self.seed);
         let draw = |random| match delays {
             _ if !may_draw => 0,
-            Some(delays) => Some(delays.draw(seed, hit.site, random, spent))
-                .filter(|length| Duration::from_micros(*length) > hit.sleep)
-                .unwrap_or(0),
+            Some(delays) if !hit.sleep.is_zero() => delays.outlast(hit.sleep, spent),
+            Some(delays) => delays.draw(seed, hit.site, random, spent),
             None => start + scale(random, end - start),
         };
         let (key, outcome) = kernel.choices.at_code_site(hit.site, draw);

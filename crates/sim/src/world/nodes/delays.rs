@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use samestep_provider_traits::simulator::{
-    CALL_SITE_THREADS, FIRST_CLOCK_SITE, FIRST_EXIT_SITE, FIRST_RESUME_SITE, FIRST_WAKE_SITE,
+    CALL_SITE_THREADS, FIRST_CLOCK_SITE, FIRST_EXIT_SITE, FIRST_WAKE_SITE,
 };
 
 use crate::random::stream::{Stream, scale};
@@ -53,13 +53,20 @@ impl Delays {
             Some(spread) => spread.apply(self.total / self.parts.max(1), seed, site, random).min(total),
         };
         let left = total.saturating_sub(spent);
-        if self.has_short_calls && !is_wake(site) && !is_resume(site) {
+        if self.has_short_calls && !is_wake(site) {
             return self.limit(SHORT_CALL.min(left), spent);
         }
         // Equal delays of two threads would cancel each other.
         let length =
             if self.parts == 0 { left } else { (part - part / 4 + scale(random, part / 2 + 1)).min(left) };
         if left < part / 2 { 0 } else { self.limit(length, spent) }
+    }
+
+    /// The outcome of a drawn hit that must outlast the rest of a `sleep`. It takes no whole part, which a later sleep may need.
+    pub(super) fn outlast(&self, sleep: Duration, spent: u64) -> u64 {
+        let sleep = micros(sleep);
+        let length = self.limit(sleep.saturating_add(sleep / 4).min(self.total.saturating_sub(spent)), spent);
+        if length > sleep { length } else { 0 }
     }
 
     /// The delay for an `outcome` on a tape.
@@ -108,11 +115,6 @@ pub(crate) fn is_clock(site: u32) -> bool {
 /// Whether this site has the wakes of one thread during the sleeps of others.
 pub(crate) fn is_wake(site: u32) -> bool {
     site.wrapping_sub(FIRST_WAKE_SITE) < CALL_SITE_THREADS
-}
-
-/// Whether this site has the ends of one thread's stalls during which another thread has begun to sleep.
-fn is_resume(site: u32) -> bool {
-    site.wrapping_sub(FIRST_RESUME_SITE) < CALL_SITE_THREADS
 }
 
 pub(crate) fn micros(time: Duration) -> u64 {
