@@ -213,7 +213,7 @@ pub struct SiteHit {
     pub is_leader: bool,
     /// Whether another thread of the node is stalled.
     pub is_during_stall: bool,
-    /// A delay is of use only if it outlasts this rest of another thread's sleep. It is zero at most sites.
+    /// The remaining time of another thread's sleep, which a delay must outlast. It is zero outside the row of [`FIRST_RESUME_SITE`].
     pub sleep: Duration,
 }
 

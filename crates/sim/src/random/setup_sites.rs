@@ -38,7 +38,7 @@ pub(crate) const DELAY_PARTS: u32 = 2_015;
 pub(crate) const PLAIN_ORDER: u32 = 2_016;
 /// The way in which the lengths of those parts differ.
 pub(crate) const DELAY_SPREAD: u32 = 2_020;
-/// Whether only the delays during the sleep of another thread are parts of the total, and all others are short.
+/// Whether the delays after system calls are short, instead of parts of the total.
 pub(crate) const SHORT_CALLS: u32 = 2_021;
 /// Whether a program that has started before the faults gets its delays at system calls.
 pub(crate) const LATE_DELAY_SITES: u32 = 2_030;

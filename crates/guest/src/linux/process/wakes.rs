@@ -58,7 +58,7 @@ pub(super) fn around_call(number: u16, call: impl FnOnce()) {
     }
 }
 
-/// Runs `stall`, which follows the system call with this number. It can then go on for each sleep that another thread has begun meanwhile.
+/// Runs `stall`, which follows the system call with this number. If another thread begins to sleep meanwhile, a further stall can follow.
 pub(super) fn around_stall(number: u16, stall: impl FnOnce()) {
     let deadlines = || with(|process| process.kernel.wait_deadlines());
     let mut earlier = deadlines();
@@ -120,7 +120,7 @@ impl Process {
     }
 }
 
-/// With these calls, a worker tells the test that it is ready. A stall at any `futex` can also cost a thread of Python the
+/// With these calls, a worker can report that it is ready. A stall at any `futex` can also cost a thread of Python the
 /// interpreter's lock. `close` is absent, because a program calls it too often while it starts.
 const NOTIFICATIONS: [i64; 11] = [
     libc::SYS_futex,

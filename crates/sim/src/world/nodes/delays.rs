@@ -16,7 +16,7 @@ pub(crate) struct Delays {
     pub(crate) parts: u64,
     /// Whether all other decisions about threads have their default outcome. A failure then has a short story.
     pub(crate) has_plain_order: bool,
-    /// Whether only the delays during the sleep of another thread are parts of the total. Each other one only lets the other threads run until they wait.
+    /// Whether the delays after system calls are short. They then only let the other threads run until those wait.
     pub(crate) has_short_calls: bool,
     /// Whether a program that has started before the faults has no delays at its system calls, as in older replay lines.
     pub(crate) spares_running_programs: bool,
@@ -62,7 +62,7 @@ impl Delays {
         if left < part / 2 { 0 } else { self.limit(length, spent) }
     }
 
-    /// The outcome of a drawn hit that must outlast the rest of a `sleep`. It takes no whole part, which a later sleep may need.
+    /// The outcome of a drawn hit that must outlast the rest of a `sleep`. It is only a little longer, which leaves time for later sleeps.
     pub(super) fn outlast(&self, sleep: Duration, spent: u64) -> u64 {
         let sleep = micros(sleep);
         let length = self.limit(sleep.saturating_add(sleep / 4).min(self.total.saturating_sub(spent)), spent);

@@ -74,7 +74,7 @@ fn runs_of(sites: &Sites<'_>, point: Option<u64>, end: u64, limit: u64) -> impl 
     runs.into_iter().flatten()
 }
 
-/// The run for the `futex` calls of a worker that does not start late, such as one of a pool. [`runs_of`] has those of the others.
+/// The run for the `futex` calls of an older worker, such as one of a pool. [`runs_of`] covers those of a new worker.
 fn run_of_old_worker(sites: &Sites<'_>, point: Option<u64>, limit: u64) -> Option<LateWorker> {
     let is_old = run_of(&chosen(sites, is_start), point, u64::MAX, limit).is_none();
     run_of_notifications(&chosen(sites, is_futex), point, limit).filter(|_| is_old)
@@ -124,7 +124,7 @@ impl LateWorker {
     }
 
     /// A test can wait until its worker notifies it, and only then sleep. By that time, the worker may have finished its
-    /// work. So the worker stalls briefly after each notification, and for long if another thread begins to sleep meanwhile.
+    /// work. So the worker stalls briefly after each notification, and stalls again if another thread begins to sleep meanwhile.
     fn with_short_calls(mut self) -> Self {
         let sites = self.tape.range(code_key(FIRST_CALL_SITE)..code_key(FIRST_WAKE_SITE));
         for site in sites.map(|(key, _)| key.place).collect::<Vec<_>>() {
@@ -143,7 +143,7 @@ const fn is_futex(site: u32) -> bool {
     site.wrapping_sub(FIRST_FUTEX_SITE) < CALL_SITE_THREADS
 }
 
-/// Whether this site follows a call that sends data or a signal. Beside those, the run without faults reports only `futex`.
+/// Whether this site follows a call that sends data or a signal. Apart from those calls, the run without faults reports only `futex`.
 const fn is_send(site: u32) -> bool {
     FIRST_CALL_SITE <= site && site < FIRST_WAKE_SITE && !is_start(site) && !is_futex(site)
 }
