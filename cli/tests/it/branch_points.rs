@@ -102,6 +102,10 @@ fn the_sweep_finds_a_late_worker_among_idle_threads_and_before_the_branch_point(
         format!("pool(); {idle} {own} micros = 300000; pooled_race();"),
         format!("{own} pool(); usleep(100000); pooled_race();"),
         format!("{own} {timed}"),
+        format!(
+            r#"pipe(jobs); if (!fork()) return write(jobs[1], "", 1) + !!work("up") - 1;
+            char ready; read(jobs[0], &ready, 1); usleep(300000); {own} micros = 0; check();"#
+        ),
         format!(r#"if (!fork()) return !!work("up"); usleep(300000); {own} micros = 0; check();"#),
     ] {
         let project = require!(runner_with(&body));

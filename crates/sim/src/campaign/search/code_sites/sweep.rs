@@ -46,10 +46,13 @@ pub(in crate::campaign::search) fn plan(wakes: &Wakes, points: &[u64], limit: u6
     let sleepers = workers.iter().flatten().filter(|(site, _)| *site >= FIRST_OVERSLEEP_SITE);
     let sleepers = sleepers.filter_map(|(site, periods)| oversleep(*site, periods, last, limit));
     let sleepers: Vec<LateWorker> = sleepers.take(SLEEPERS_MAX).collect();
-    // Sends are rare, so all threads share one run. It reaches a child process whose runtime has many newer threads.
-    let senders = run_of_notifications(&sends, last, limit);
+    // Sends are rare, so all threads share one run on each side of the branch point. That reaches a child process whose
+    // runtime has many newer threads.
+    let early_senders = last.and_then(|end| run_of_notifications(&sends, None, end, limit));
+    let senders: Vec<LateWorker> =
+        run_of_notifications(&sends, last, u64::MAX, limit).into_iter().chain(early_senders).collect();
     let late = late.chain(workers.iter().filter_map(|sites| run_of_old_worker(sites, last, limit)));
-    let late = late.take(RUNS_MAX - senders.iter().len() - early.len() - sleepers.len());
+    let late = late.take(RUNS_MAX - senders.len() - early.len() - sleepers.len());
     late.chain(senders).chain(early).chain(sleepers).collect()
 }
 
@@ -77,12 +80,12 @@ fn runs_of(sites: &Sites<'_>, point: Option<u64>, end: u64, limit: u64) -> impl 
 /// The run for the `futex` calls of an older worker, such as one of a pool. [`runs_of`] covers those of a new worker.
 fn run_of_old_worker(sites: &Sites<'_>, point: Option<u64>, limit: u64) -> Option<LateWorker> {
     let is_old = run_of(&chosen(sites, is_start), point, u64::MAX, limit).is_none();
-    run_of_notifications(&chosen(sites, is_futex), point, limit).filter(|_| is_old)
+    run_of_notifications(&chosen(sites, is_futex), point, u64::MAX, limit).filter(|_| is_old)
 }
 
 /// The run in which a thread is late after the calls at these sites, if a sleep overlaps them.
-fn run_of_notifications(sites: &Sites<'_>, point: Option<u64>, limit: u64) -> Option<LateWorker> {
-    let run = |sites: &Sites<'_>| run_of(sites, point, u64::MAX, limit);
+fn run_of_notifications(sites: &Sites<'_>, point: Option<u64>, end: u64, limit: u64) -> Option<LateWorker> {
+    let run = |sites: &Sites<'_>| run_of(sites, point, end, limit);
     let overlapped = sites.iter().copied().filter(|site| run(&vec![*site]).is_some()).collect();
     run(&overlapped).map(LateWorker::with_short_calls)
 }
