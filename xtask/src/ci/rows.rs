@@ -80,7 +80,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "semver",
         commands: &[".ci/semver"],
         packages: |package| package.is_in(&["crates"]),
-        files: &[".ci/last-release", ".ci/semver"],
+        files: &[".ci/last-release", ".ci/semver", ".ci/semver.awk", "CHANGELOG.md"],
         needs: &[LAST_RELEASE, SEMVER_CHECKS],
         ..ROW
     },
