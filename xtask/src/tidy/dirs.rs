@@ -25,10 +25,8 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
 
 fn too_many(modules: &Modules) -> Vec<Violation> {
     let mut children: BTreeMap<&[String], usize> = BTreeMap::new();
-    for (path, module) in modules.files() {
-        if let Some((_, parent)) = path.split_last()
-            && !module.is_alias
-        {
+    for path in modules.files().keys() {
+        if let Some((_, parent)) = path.split_last() {
             *children.entry(parent).or_default() += 1;
         }
     }

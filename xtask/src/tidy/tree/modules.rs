@@ -23,8 +23,6 @@ pub(crate) struct Modules {
 #[derive(Debug)]
 pub(crate) struct Module {
     pub(crate) file: PathBuf,
-    /// Whether the module only re-exports items of other modules under old names.
-    pub(crate) is_alias: bool,
 }
 
 /// A path in the code that leads to another module.
@@ -57,13 +55,13 @@ impl Modules {
         while let Some((path, source)) = found.pop() {
             let mut reader =
                 Reader { source, at: 0, scope: path.clone(), declared: Vec::new(), modules: &mut modules };
-            let is_alias = reader.read_items();
+            reader.read_items();
             found.extend(reader.declared.into_iter().filter_map(|child| {
                 let beside = dir.join(child.join("/"));
                 let source = tree.source(&beside.with_extension("rs"));
                 Some((child, source.or_else(|| tree.source(&beside.join("mod.rs")))?))
             }));
-            modules.files.insert(path, Module { file: source.path().to_owned(), is_alias });
+            modules.files.insert(path, Module { file: source.path().to_owned() });
         }
         modules
     }
@@ -122,9 +120,9 @@ struct Reader<'a, 'm> {
 }
 
 impl<'a> Reader<'a, '_> {
-    /// Reads to the end of the file or of an inline module. Returns whether it contained only `use` items.
-    fn read_items(&mut self) -> bool {
-        let (mut depth, mut uses, mut others) = (0_usize, 0_usize, 0_usize);
+    /// Reads to the end of the file or of an inline module.
+    fn read_items(&mut self) {
+        let mut depth = 0_usize;
         while let Some(token) = self.source.tokens().get(self.at) {
             match &token.text {
                 Text::Sign('#') if self.skips_test() => {}
@@ -132,19 +130,17 @@ impl<'a> Reader<'a, '_> {
                 Text::Word(word) if word == "use" && !self.is_sign(1, '<') => {
                     self.at += 1;
                     self.read_use(&mut Vec::new());
-                    uses += 1;
                 }
                 Text::Word(word) if word == "mod" && self.is_sign(2, ';') => {
                     let child = [&self.scope[..], &[self.word(1)]].concat();
                     self.declared.push(child);
                     self.at += 3;
-                    others += 1;
                 }
                 Text::Word(word) if word == "mod" && self.is_sign(2, '{') => {
                     let name = self.word(1);
                     self.scope.push(name);
                     self.at += 3;
-                    *if self.read_items() { &mut uses } else { &mut others } += 1;
+                    self.read_items();
                     self.scope.pop();
                 }
                 Text::Word(word) if word == "pub" => {
@@ -153,10 +149,7 @@ impl<'a> Reader<'a, '_> {
                         self.skip_group();
                     }
                 }
-                Text::Word(_) => {
-                    self.read_path();
-                    others += 1;
-                }
+                Text::Word(_) => self.read_path(),
                 Text::Sign('}') if depth == 0 => {
                     self.at += 1;
                     break;
@@ -171,7 +164,6 @@ impl<'a> Reader<'a, '_> {
                 }
             }
         }
-        uses > 0 && others == 0
     }
 
     /// Reads a path in code, such as `crate::log::Log`. Single words are ignored: their `use` has the full path.
