@@ -54,7 +54,7 @@ pub(crate) fn run(args: &ExportArgs) -> Result<()> {
         let (copy_seconds, _) = beside_commits(&root, args.commit_every, || copy(&root, &plain))?;
         let mut again = 0;
         let (export_seconds, commits) = beside_commits(&root, args.commit_every, || {
-            again = export(&root, &exported, Live::Allow, |_| {})?.retries;
+            again = export(&root, &exported, Live::Allow, ProcessIds::Honour, |_| {})?.retries;
             Ok(())
         })?;
         check(&exported, events)?;

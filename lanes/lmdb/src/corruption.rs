@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use samestep_lanes_scenario::{Random, Scenario, record_faults};
-use samestep_lmdb_replay::play::{MugCheck, PlayOptions, Start, play};
+use samestep_lmdb_replay::play::{OnDivergence, PlayOptions, Start, play};
 use samestep_lmdb_replay::vere::{Depth, verify};
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
 
@@ -90,7 +90,7 @@ fn record(root: &Path, corruption: &str, transcript: &mut Transcript) -> Result<
         transcript.event(&Event::new("finding").field("what", plain(finding.to_string())));
     }
     let mut options = PlayOptions::default();
-    (options.start, options.mugs) = (Start::First, MugCheck::Soft);
+    (options.start, options.mugs) = (Start::First, OnDivergence::Continue);
     let mut mugs = Mugs::default();
     let outcome = play(&pier, machine(), None, &options, &mut mugs);
     let event = Event::new("replayed").field("states", mugs.by_number.len());

@@ -137,12 +137,13 @@ impl Observer for Mugs {
         }
     }
 
-    fn booted(&mut self, count: u64, mug: u32) {
-        self.by_number.insert(count, mug);
+    fn booted(&mut self, count: u64, mug: Option<u64>) {
+        self.by_number.insert(count, mug.and_then(|it| it.try_into().ok()).expect("each state has a mug"));
     }
 
-    fn applied(&mut self, event: &EventAt<'_>, mug: u32) {
-        self.by_number.insert(event.number, mug);
+    fn applied(&mut self, event: &EventAt<'_>, mug: Option<u64>) {
+        self.by_number
+            .insert(event.number, mug.and_then(|it| it.try_into().ok()).expect("each state has a mug"));
     }
 }
 

@@ -32,14 +32,14 @@ fn maintenance(context: &LaneContext, transcript: &mut Transcript) -> Result<(),
     record(&root, "rolled", transcript)?;
 
     let copy = context.scratch().join("copy");
-    export(&root, &copy, Live::Refuse, |_| ())?;
+    export(&root, &copy, Live::Refuse, ProcessIds::Honour, |_| ())?;
     expect_end(&expected, &from_scratch(&open(&copy)?)?, 0, "in a copy")?;
     record(&copy, "copied", transcript)?;
 
     // The remaining log needs a saved state at its start.
     let begins = ROLLS[2];
     let (mut replayed, _) = replay(&open(&root)?, None, Start::First, Some(begins), &mut Mugs::default())?;
-    rock::write(&root, begins, &replayed.machine_mut().snapshot()?)?;
+    rock::write(&root, begins, &replayed.machine_mut().0.snapshot()?)?;
     let pier = Pier::open(&root, Access::Write, ProcessIds::Honour)?;
     run(&plan_chop(&pier, ChopOptions { keep: 2 })?, &pier)?;
     drop(pier);

@@ -78,7 +78,7 @@ fn from_states(context: &LaneContext, transcript: &mut Transcript, every: u64) -
         let mut mugs = Mugs::default();
         let (_, report) = replay(&pier, Some(&store), Start::Nearest, None, &mut mugs)?;
         expect_end(&expected, &mugs.by_number, number + 1, "from a snapshot")?;
-        let jam = replay_to.machine_mut().snapshot()?;
+        let jam = replay_to.machine_mut().0.snapshot()?;
         rock::write(&root, number, &jam)?;
         let mut mugs = Mugs::default();
         replay(&pier, None, Start::Rock(number), None, &mut mugs)?;

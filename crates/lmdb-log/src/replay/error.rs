@@ -61,7 +61,7 @@ pub enum ReplayFailure<M: Error + 'static> {
         found: u64,
     },
     /// The machine did not boot.
-    #[error("the machine does not boot from the first {boot_events} events")]
+    #[error("the machine {} from the first {boot_events} events", boot_failure(*kind))]
     Boot {
         /// Number of events that boot the machine.
         boot_events: u64,
@@ -117,6 +117,10 @@ pub enum ReplayFailure<M: Error + 'static> {
         /// The hash of the restored state.
         found: u64,
     },
+}
+
+fn boot_failure(kind: FailureKind) -> &'static str {
+    if kind == FailureKind::Interrupt { "was stopped while it booted" } else { "does not boot" }
 }
 
 fn after(attempts: u32) -> String {

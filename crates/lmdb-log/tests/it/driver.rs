@@ -1,14 +1,13 @@
-//! Tests every rule of the driver with a machine that has no nouns.
+//! Tests every rule of the driver.
 
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use samestep_lmdb_replay::machine::{FailureKind, Reclaim};
-use samestep_lmdb_replay::play::{End, EventAt, MugCheck, Observer, ReplayFailure, Report, ValueFormat};
-use samestep_lmdb_replay::snapshot::{LogTag, Snapshot, SnapshotStore};
-use samestep_lmdb_replay::{
-    EpochLog, Index, Layout, Machine, Record, Replay, ReplayError, ReplayOptions, ReplaySource,
+use samestep_lmdb_log::{
+    End, EpochLog, EventAt, FailureKind, Index, Layout, LogTag, Observer, OnDivergence, Reclaim, Record,
+    Replay, ReplayError, ReplayFailure, ReplayOptions, ReplaySource, Report, Snapshot, SnapshotStore,
+    StateMachine, StoredValue,
 };
 use samestep_test_support::lmdb;
 
@@ -33,15 +32,15 @@ fn step(sum: u32, payload: &[u8]) -> u32 {
     payload.iter().fold(sum, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(*byte))) & 0x7fff_ffff
 }
 
-impl Machine for Sum {
+impl StateMachine for Sum {
     type Error = Failed;
 
     fn boot(&mut self, payloads: &[Vec<u8>]) -> Result<(), Failed> {
         self.booted = payloads.len();
-        (1..).zip(payloads).try_for_each(|(number, payload)| self.poke(number, payload))
+        (1..).zip(payloads).try_for_each(|(number, payload)| self.apply(number, payload))
     }
 
-    fn poke(&mut self, number: u64, payload: &[u8]) -> Result<(), Failed> {
+    fn apply(&mut self, number: u64, payload: &[u8]) -> Result<(), Failed> {
         if let Some((at, kind, left)) = &mut self.fails
             && *at == number
             && *left > 0
@@ -54,8 +53,8 @@ impl Machine for Sum {
         Ok(())
     }
 
-    fn mug(&mut self) -> u32 {
-        self.total
+    fn state_hash(&mut self) -> Option<u64> {
+        Some(self.total.into())
     }
 
     fn snapshot(&mut self) -> Result<Vec<u8>, Failed> {
@@ -84,7 +83,7 @@ impl Machine for Sum {
     }
 }
 
-/// A log in memory. A value is the mug of the state after the event, if there is one, and then `[number]`.
+/// A log in memory. A value is the hash of the state after the event, if there is one, and then `[number]`.
 struct Log {
     values: Vec<(u64, Vec<u8>)>,
     at: usize,
@@ -95,14 +94,14 @@ impl Log {
         Self { values: (1..=last).map(|number| (number, number.to_le_bytes().to_vec())).collect(), at: 0 }
     }
 
-    /// A log with mugs, except for the events in `without`, which have 0.
-    fn with_mugs(last: u64, without: &[u64]) -> Self {
+    /// A log with hashes, except for the events in `without`, which have 0.
+    fn with_hashes(last: u64, without: &[u64]) -> Self {
         let mut sum = 0;
         let mut log = Self::plain(last);
         for (number, value) in &mut log.values {
             sum = step(sum, value);
-            let mug = if without.contains(number) { 0 } else { sum };
-            *value = [&mug.to_le_bytes(), &value[..]].concat();
+            let hash = if without.contains(number) { 0 } else { sum };
+            *value = [&hash.to_le_bytes(), &value[..]].concat();
         }
         log
     }
@@ -120,10 +119,13 @@ impl ReplaySource for Log {
 
 type Outcome = Result<Report, ReplayError<Failed, Infallible>>;
 
-fn mug_first() -> ReplayOptions {
-    let mut options = ReplayOptions::default();
-    options.values = ValueFormat::MugFirst;
-    options
+/// The first four bytes of a value are its hash, and 0 stands for none.
+fn hash_first() -> ReplayOptions {
+    ReplayOptions::default().split_value(|value| {
+        let (hash, payload) = value.split_first_chunk().ok_or("the value has no hash")?;
+        let hash = u32::from_le_bytes(*hash);
+        Ok(StoredValue { state_hash: (hash != 0).then_some(hash.into()), payload })
+    })
 }
 
 fn sum_of(last: u64) -> u32 {
@@ -148,35 +150,36 @@ fn a_log_of_epochs_drives_any_machine() {
     let log = EpochLog::open(dir.path(), Layout::VERE).unwrap();
     let mut replay = Replay::new(Sum::default());
     let mut reader = log.reader(Index::new(1)).unwrap();
-    let report = replay.run(&mut reader, &ReplayOptions::default(), None, &mut ()).unwrap();
+    let report = replay.run_with(&mut reader, &ReplayOptions::default(), None, &mut ()).unwrap();
     let expected = (1..=100).fold(0, |sum, number| step(sum, &lmdb::value(number)));
-    assert_eq!((report.number, report.mug, report.end), (100, expected, End::LogEnd));
+    assert_eq!((report.number, report.state_hash, report.end), (100, Some(expected.into()), End::LogEnd));
     assert_eq!((report.applied, report.unverifiable), (100, 100));
 }
 
 /// Records before the state are skipped. A missing record ends the replay.
 #[test]
 fn replay_continues_after_the_last_applied_event() {
-    let snapshot = Snapshot { number: 6, mug: sum_of(6), state: sum_of(6).to_le_bytes().to_vec() };
+    let snapshot =
+        Snapshot { number: 6, state_hash: Some(sum_of(6).into()), state: sum_of(6).to_le_bytes().to_vec() };
     let mut replay = Replay::restore(Sum::default(), &snapshot).unwrap();
-    let report = replay.run(&mut Log::with_mugs(10, &[]), &mug_first(), None, &mut ()).unwrap();
+    let report = replay.run_with(&mut Log::with_hashes(10, &[]), &hash_first(), None, &mut ()).unwrap();
     assert_eq!((report.start, report.applied, report.verified), (6, 4, 4));
     let mut log = Log::plain(10);
     log.values.remove(6);
     let mut replay = Replay::new(Sum::default());
-    let outcome = replay.run(&mut log, &ReplayOptions::default(), None, &mut ());
+    let outcome = replay.run_with(&mut log, &ReplayOptions::default(), None, &mut ());
     let gap = ReplayFailure::<Failed>::Gap { expected: 7, found: 8 };
     assert_eq!(outcome.unwrap_err().to_string(), gap.to_string());
     assert_eq!((replay.number(), replay.machine().total), (6, sum_of(6)));
 }
 
-/// A state whose mug differs from the saved one cannot be restored.
+/// A state whose hash differs from the saved one cannot be restored.
 #[test]
 fn a_restored_state_is_checked() {
-    let snapshot = Snapshot { number: 6, mug: 1, state: sum_of(6).to_le_bytes().to_vec() };
+    let snapshot = Snapshot { number: 6, state_hash: Some(1), state: sum_of(6).to_le_bytes().to_vec() };
     let outcome = Replay::restore(Sum::default(), &snapshot);
-    assert!(matches!(outcome, Err(ReplayFailure::RestoredMug { number: 6, expected: 1, .. })));
-    let snapshot = Snapshot { number: 6, mug: 1, state: vec![1] };
+    assert!(matches!(outcome, Err(ReplayFailure::RestoredHash { number: 6, expected: 1, .. })));
+    let snapshot = Snapshot { number: 6, state_hash: Some(1), state: vec![1] };
     let outcome = Replay::restore(Sum::default(), &snapshot);
     assert!(matches!(outcome, Err(ReplayFailure::Restore { number: 6, .. })));
 }
@@ -184,19 +187,19 @@ fn a_restored_state_is_checked() {
 /// The first events boot the machine in one call.
 #[test]
 fn the_first_events_boot() {
-    let mut options = mug_first();
+    let mut options = hash_first();
     options.boot_events = 4;
     let mut replay = Replay::new(Sum::default());
-    let report = replay.run(&mut Log::with_mugs(10, &[1, 2, 3]), &options, None, &mut ()).unwrap();
+    let report = replay.run_with(&mut Log::with_hashes(10, &[1, 2, 3]), &options, None, &mut ()).unwrap();
     assert_eq!(replay.machine().booted, 4);
     assert_eq!((report.applied, report.verified, report.unverifiable), (10, 7, 3));
-    // The last boot event has a wrong mug. There is no earlier state to save.
-    let mut log = Log::with_mugs(10, &[]);
+    // The last boot event has a wrong hash. There is no earlier state to save.
+    let mut log = Log::with_hashes(10, &[]);
     log.values[3].1[0] ^= 1;
     let dir = tempfile::tempdir().unwrap();
     let store = SnapshotStore::new(dir.path().join("states"), LogTag([0; 16]));
     let mut cannot = Replay::new(Sum { cannot_revert: true, ..Sum::default() });
-    let outcome = cannot.run(&mut log, &options, Some(&store), &mut ());
+    let outcome = cannot.run_with(&mut log, &options, Some(&store), &mut ());
     assert!(matches!(outcome, Err(ReplayError::Failure(ReplayFailure::Diverged(at))) if at.number == 4));
     assert!(store.load(u64::MAX).unwrap().snapshot.is_none());
 }
@@ -206,7 +209,7 @@ fn fail(at: u64, kind: FailureKind, times: u32) -> (Outcome, Option<u64>, Sum) {
     let dir = tempfile::tempdir().unwrap();
     let store = SnapshotStore::new(dir.path().join("states"), LogTag([0; 16]));
     let mut replay = Replay::new(Sum { fails: Some((at, kind, times)), ..Sum::default() });
-    let outcome = replay.run(&mut Log::with_mugs(10, &[]), &mug_first(), Some(&store), &mut ());
+    let outcome = replay.run_with(&mut Log::with_hashes(10, &[]), &hash_first(), Some(&store), &mut ());
     let saved = store.load(u64::MAX).unwrap().snapshot.map(|snapshot| snapshot.number);
     (outcome, saved, replay.into_machine())
 }
@@ -219,7 +222,7 @@ fn each_kind_of_failure_has_its_rule() {
         let (outcome, saved, machine) = fail(5, FailureKind::Memory, times);
         let report = outcome.unwrap();
         assert_eq!((report.retries, report.number, saved), (times.into(), 10, Some(10)));
-        assert_eq!(machine.reclaimed, vec![Reclaim::Pack; times as usize]);
+        assert_eq!(machine.reclaimed, vec![Reclaim::Quick; times as usize]);
     }
     let cases = [
         (FailureKind::Memory, 3, 3),
@@ -250,7 +253,7 @@ fn each_kind_of_failure_has_its_rule() {
 fn an_attempt_that_was_not_made_is_not_counted() {
     let fails = Some((5, FailureKind::Memory, 1));
     let mut replay = Replay::new(Sum { fails, cannot_reclaim: true, ..Sum::default() });
-    let outcome = replay.run(&mut Log::with_mugs(10, &[]), &mug_first(), None, &mut ());
+    let outcome = replay.run_with(&mut Log::with_hashes(10, &[]), &hash_first(), None, &mut ());
     let Err(ReplayError::Failure(failure @ ReplayFailure::Event { .. })) = outcome else {
         panic!("{outcome:?}")
     };
@@ -270,8 +273,8 @@ fn an_unusable_state_is_not_saved() {
         let dir = tempfile::tempdir().unwrap();
         let store = SnapshotStore::new(dir.path().join("states"), LogTag([0; 16]));
         let mut replay = Replay::new(Sum { fails: Some((5, kind, 1)), ..Sum::default() });
-        let options = mug_first().boot_events(boot_events);
-        replay.run(&mut Log::with_mugs(10, &[]), &options, None, &mut ()).unwrap_err();
+        let options = hash_first().boot_events(boot_events);
+        replay.run_with(&mut Log::with_hashes(10, &[]), &options, None, &mut ()).unwrap_err();
         let outcome = replay.save(&store, &mut ());
         assert_eq!(outcome.is_ok(), saved.is_some(), "{kind:?}, {boot_events}: {outcome:?}");
         let found = store.load(u64::MAX).unwrap().snapshot.map(|snapshot| snapshot.number);
@@ -281,18 +284,18 @@ fn an_unusable_state_is_not_saved() {
     let dir = tempfile::tempdir().unwrap();
     let store = SnapshotStore::new(dir.path().join("states"), LogTag([0; 16]));
     let mut replay = Replay::new(Sum { fails: Some((1, FailureKind::Memory, 1)), ..Sum::default() });
-    let options = mug_first().boot_events(4).snapshot_every(2);
-    replay.run(&mut Log::with_mugs(9, &[]), &options, Some(&store), &mut ()).unwrap_err();
-    replay.run(&mut Log::with_mugs(9, &[]), &options, Some(&store), &mut ()).unwrap();
+    let options = hash_first().boot_events(4).snapshot_every(2);
+    replay.run_with(&mut Log::with_hashes(9, &[]), &options, Some(&store), &mut ()).unwrap_err();
+    replay.run_with(&mut Log::with_hashes(9, &[]), &options, Some(&store), &mut ()).unwrap();
     assert_eq!(store.load(u64::MAX).unwrap().snapshot.map(|snapshot| snapshot.number), Some(9));
 }
 
-/// A strict replay ends at a wrong mug, with the state before it if the machine can revert. A soft one counts all wrong
-/// mugs.
+/// A strict replay ends at a wrong hash, with the state before it if the machine can revert. A soft one counts all wrong
+/// hashes.
 #[test]
-fn wrong_mugs_are_found() {
+fn wrong_hashes_are_found() {
     let wrong = || {
-        let mut log = Log::with_mugs(10, &[4]);
+        let mut log = Log::with_hashes(10, &[4]);
         log.values[4].1[0] ^= 1;
         log.values[7].1[0] ^= 1;
         log
@@ -301,56 +304,56 @@ fn wrong_mugs_are_found() {
         let mut replay = Replay::new(Sum { cannot_revert, ..Sum::default() });
         let dir = tempfile::tempdir().unwrap();
         let store = SnapshotStore::new(dir.path().join("states"), LogTag([0; 16]));
-        let outcome = replay.run(&mut wrong(), &mug_first(), Some(&store), &mut ());
+        let outcome = replay.run_with(&mut wrong(), &hash_first(), Some(&store), &mut ());
         let Err(ReplayError::Failure(ReplayFailure::Diverged(found))) = outcome else {
             panic!("{outcome:?}")
         };
-        assert_eq!((found.number, found.found, found.last_agreeing), (5, sum_of(5), Some(3)));
+        assert_eq!((found.number, found.found, found.last_agreeing), (5, sum_of(5).into(), Some(3)));
         let saved = store.load(u64::MAX).unwrap().snapshot.map(|snapshot| snapshot.number);
         assert_eq!(saved, if cannot_revert { None } else { Some(4) });
     }
-    let mut soft = mug_first();
-    soft.mugs = MugCheck::Soft;
+    let mut soft = hash_first();
+    soft.on_divergence = OnDivergence::Continue;
     // A soft replay accepts the state that a strict one did not save.
     let dir = tempfile::tempdir().unwrap();
     let store = SnapshotStore::new(dir.path().join("states"), LogTag([0; 16]));
     let mut replay = Replay::new(Sum { cannot_revert: true, ..Sum::default() });
-    replay.run(&mut wrong(), &mug_first(), None, &mut ()).unwrap_err();
-    replay.run(&mut wrong(), &soft, Some(&store), &mut ()).unwrap();
+    replay.run_with(&mut wrong(), &hash_first(), None, &mut ()).unwrap_err();
+    replay.run_with(&mut wrong(), &soft, Some(&store), &mut ()).unwrap();
     assert_eq!(store.load(u64::MAX).unwrap().snapshot.map(|snapshot| snapshot.number), Some(10));
-    let report = Replay::new(Sum::default()).run(&mut wrong(), &soft, None, &mut ()).unwrap();
+    let report = Replay::new(Sum::default()).run_with(&mut wrong(), &soft, None, &mut ()).unwrap();
     assert_eq!((report.diverged, report.verified, report.unverifiable), (2, 7, 1));
     assert_eq!(report.first_divergence.unwrap().number, 5);
 }
 
-/// A strict replay can go on after a wrong mug. It saves the state only after a later mug has matched.
+/// A strict replay can go on after a wrong hash. It saves the state only after a later hash has matched.
 #[test]
-fn a_match_after_a_wrong_mug_is_saved() {
+fn a_match_after_a_wrong_hash_is_saved() {
     for (without, saved) in [(&[6, 7, 8, 9, 10][..], None), (&[6, 7], Some(10))] {
         for every in [None, Some(1)] {
             let dir = tempfile::tempdir().unwrap();
             let store = SnapshotStore::new(dir.path().join("states"), LogTag([0; 16]));
-            let mut log = Log::with_mugs(10, without);
+            let mut log = Log::with_hashes(10, without);
             log.values[4].1[0] ^= 1;
             let mut replay = Replay::new(Sum { cannot_revert: true, ..Sum::default() });
-            let mut options = mug_first();
+            let mut options = hash_first();
             options.snapshot_every = every;
-            replay.run(&mut log, &options, None, &mut ()).unwrap_err();
-            replay.run(&mut log, &options, Some(&store), &mut ()).unwrap();
+            replay.run_with(&mut log, &options, None, &mut ()).unwrap_err();
+            replay.run_with(&mut log, &options, Some(&store), &mut ()).unwrap();
             let found = store.load(u64::MAX).unwrap().snapshot.map(|snapshot| snapshot.number);
-            assert_eq!(found, saved, "every {every:?}, without the mugs of {without:?}");
+            assert_eq!(found, saved, "every {every:?}, without the hashes of {without:?}");
         }
     }
 }
 
-/// A value without a payload, or with a mug of 32 bits, is corruption.
+/// A value that cannot be split is corruption.
 #[test]
 fn values_are_checked() {
-    for value in [vec![], vec![1, 0, 0, 0], vec![1, 0, 0, 0x80, 7]] {
-        let mut log = Log::with_mugs(10, &[]);
+    for value in [vec![], vec![1, 0, 0]] {
+        let mut log = Log::with_hashes(10, &[]);
         log.values[5].1 = value;
         let mut replay = Replay::new(Sum::default());
-        let outcome = replay.run(&mut log, &mug_first(), None, &mut ());
+        let outcome = replay.run_with(&mut log, &hash_first(), None, &mut ());
         assert!(matches!(outcome, Err(ReplayError::Failure(ReplayFailure::Value { number: 6, .. }))));
         assert_eq!(replay.number(), 5);
     }
@@ -360,13 +363,13 @@ fn values_are_checked() {
 #[test]
 fn stopped_replay_can_resume() {
     for stop in 1..=10 {
-        let mut log = Log::with_mugs(10, &[]);
+        let mut log = Log::with_hashes(10, &[]);
         let mut replay = Replay::new(Sum::default());
-        let report = replay.run(&mut log, &mug_first(), None, &mut StopBefore(stop)).unwrap();
+        let report = replay.run_with(&mut log, &hash_first(), None, &mut StopBefore(stop)).unwrap();
         assert_eq!((report.number, report.end), (stop - 1, End::Interrupted));
         // The source is read again from its beginning.
-        let report = replay.run(&mut Log::with_mugs(10, &[]), &mug_first(), None, &mut ()).unwrap();
-        assert_eq!((report.start, report.number, report.mug), (stop - 1, 10, sum_of(10)));
+        let report = replay.run_with(&mut Log::with_hashes(10, &[]), &hash_first(), None, &mut ()).unwrap();
+        assert_eq!((report.start, report.number, report.state_hash), (stop - 1, 10, Some(sum_of(10).into())));
     }
 }
 
@@ -377,10 +380,10 @@ fn failed_save_is_reported() {
     let file = dir.path().join("not-a-directory");
     std::fs::write(&file, b"").unwrap();
     let store = SnapshotStore::new(Path::new(&file).join("states"), LogTag([0; 16]));
-    let mut options = mug_first();
+    let mut options = hash_first();
     options.snapshot_every = Some(3);
     let mut replay = Replay::new(Sum::default());
-    let outcome = replay.run(&mut Log::with_mugs(10, &[]), &options, Some(&store), &mut ());
+    let outcome = replay.run_with(&mut Log::with_hashes(10, &[]), &options, Some(&store), &mut ());
     assert!(matches!(outcome, Err(ReplayError::Failure(ReplayFailure::Snapshot(_)))), "{outcome:?}");
     assert_eq!((replay.number(), replay.machine().total), (3, sum_of(3)));
 }

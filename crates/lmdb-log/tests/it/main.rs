@@ -5,6 +5,7 @@ mod arguments;
 mod boot;
 mod corruption;
 mod crafted_pages;
+mod driver;
 mod epochs;
 mod foreign_keys;
 mod golden;

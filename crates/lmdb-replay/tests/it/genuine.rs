@@ -8,7 +8,7 @@ use samestep_lmdb_replay::LogError;
 use samestep_lmdb_replay::lock::ProcessIds;
 use samestep_lmdb_replay::machine::{Budget, NockMachine};
 use samestep_lmdb_replay::play::{
-    EventAt, MugCheck, Observer, PlayError, PlayOptions, ReplayFailure, Start, play,
+    EventAt, Observer, OnDivergence, PlayError, PlayOptions, ReplayFailure, Start, play,
 };
 use samestep_lmdb_replay::rock;
 use samestep_lmdb_replay::vere::{Access, Pier};
@@ -28,8 +28,8 @@ impl Observer for Mugs {
         ControlFlow::Continue(())
     }
 
-    fn applied(&mut self, event: &EventAt<'_>, mug: u32) {
-        self.0.insert(event.number, mug);
+    fn applied(&mut self, event: &EventAt<'_>, mug: Option<u64>) {
+        self.0.insert(event.number, mug.and_then(|it| it.try_into().ok()).expect("each state has a mug"));
     }
 }
 
@@ -68,7 +68,10 @@ fn good_piers_replay_with_every_mug() {
             assert_eq!(report.replay.diverged, 0);
             assert_eq!(report.replay.applied, report.replay.verified + report.replay.unverifiable);
             assert_eq!(Some(replay.number()), expected["last_event"].as_u64(), "{name}");
-            assert_eq!(format!("{:08x}", report.replay.mug), expected["last_mug"].as_str().unwrap());
+            assert_eq!(
+                format!("{:08x}", report.replay.state_hash.unwrap()),
+                expected["last_mug"].as_str().unwrap()
+            );
             if start == Start::First {
                 let zero = recorded.values().filter(|mug| **mug == 0).count() as u64;
                 assert_eq!(report.replay.unverifiable, zero, "{name}");
@@ -98,7 +101,7 @@ fn replay_of_a_corrupt_pier_stops_at_the_corruption() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path();
     require!(piers::unpack(dir));
-    let check = |name: &str, mugs: MugCheck, is_it: &dyn Fn(&Outcome) -> bool, last: u64| {
+    let check = |name: &str, mugs: OnDivergence, is_it: &dyn Fn(&Outcome) -> bool, last: u64| {
         let path = dir.join("damaged").join(name);
         let mut options = PlayOptions::default();
         options.mugs = mugs;
@@ -111,12 +114,12 @@ fn replay_of_a_corrupt_pier_stops_at_the_corruption() {
     let gap = |outcome: &Outcome| {
         matches!(outcome, Err(PlayError::Log(LogError::Gap { expected: 40, found: 41, .. })))
     };
-    check("d01-gap-at-40", MugCheck::Strict, &gap, 39);
+    check("d01-gap-at-40", OnDivergence::Stop, &gap, 39);
     let open = |outcome: &Outcome| matches!(outcome, Err(PlayError::Log(LogError::Open { .. })));
-    check("d04-truncated-page-aligned", MugCheck::Strict, &open, 0);
+    check("d04-truncated-page-aligned", OnDivergence::Stop, &open, 0);
     let diverged = |outcome: &Outcome| matches!(outcome, Err(PlayError::Replay(ReplayFailure::Diverged(divergence))) if divergence.number == 50);
-    check("d08-wrong-mug-at-50", MugCheck::Strict, &diverged, 49);
-    check("d08-wrong-mug-at-50", MugCheck::Soft, &|outcome| matches!(outcome, Ok(1)), 67);
+    check("d08-wrong-mug-at-50", OnDivergence::Stop, &diverged, 49);
+    check("d08-wrong-mug-at-50", OnDivergence::Continue, &|outcome| matches!(outcome, Ok(1)), 67);
 }
 
 type Outcome = Result<u64, PlayError<samestep_lmdb_replay::machine::NockMachineError>>;

@@ -270,17 +270,17 @@ fn a_replay_through_a_process_is_the_same() {
     let (mut through, other) = play(&pier, serf, None, &PlayOptions::default(), &mut there).unwrap();
     assert_eq!(here.0, there.0);
     assert_eq!(report, other);
-    let state = replay.machine_mut().snapshot().unwrap();
-    assert_eq!(through.machine_mut().snapshot().unwrap(), state);
+    let state = replay.machine_mut().0.snapshot().unwrap();
+    assert_eq!(through.machine_mut().0.snapshot().unwrap(), state);
     // Back to an earlier state, which was saved by this process.
     let mut options = PlayOptions::default();
     (options.target, options.start) = (Some(30), Start::First);
     let nock = NockMachine::new(Budget::default());
     let (mut replay, report) = play(&pier, nock, None, &options, &mut ()).unwrap();
-    let serf = through.machine_mut();
-    serf.restore(30, &replay.machine_mut().snapshot().unwrap()).unwrap();
-    assert_eq!((serf.event(), serf.mug()), (30, report.replay.mug));
-    serf.reclaim(samestep_lmdb_replay::machine::Reclaim::Meld).unwrap();
+    let serf = &mut through.machine_mut().0;
+    serf.restore(30, &replay.machine_mut().0.snapshot().unwrap()).unwrap();
+    assert_eq!((serf.event(), Some(serf.mug().into())), (30, report.replay.state_hash));
+    serf.reclaim(samestep_lmdb_replay::machine::Reclaim::Thorough).unwrap();
     serf.poke(31, &events[30].jam).unwrap();
     assert_eq!(serf.mug(), events[30].mug);
 }

@@ -8,6 +8,5 @@ mod ipc;
 mod kernel;
 #[cfg(feature = "vere")]
 mod play;
-mod replay;
 #[cfg(feature = "vere")]
 mod vere;

@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use samestep_lmdb_replay::machine::{Budget, FailureKind, NockMachine, NockMachineError, Reclaim};
 use samestep_lmdb_replay::play::{
-    End, EventAt, MugCheck, Notice, Observer, PlayError, PlayOptions, PlayReport, Replay, ReplayFailure,
+    End, EventAt, Notice, Observer, OnDivergence, PlayError, PlayOptions, PlayReport, Replay, ReplayFailure,
     Start, log_tag, play, prepare,
 };
 use samestep_lmdb_replay::snapshot::{Snapshot, SnapshotError, SnapshotStore};
@@ -53,8 +53,8 @@ impl Observer for Seen {
         }
     }
 
-    fn applied(&mut self, event: &EventAt<'_>, mug: u32) {
-        self.mugs.insert(event.number, mug);
+    fn applied(&mut self, event: &EventAt<'_>, mug: Option<u64>) {
+        self.mugs.insert(event.number, mug.and_then(|it| it.try_into().ok()).expect("each state has a mug"));
     }
 
     fn saved(&mut self, number: u64, _: &Path) {
@@ -74,7 +74,7 @@ fn check_state(events: &[Logged], outcome: Outcome, number: u64) -> PlayReport {
     assert_eq!((replay.number(), report.replay.number), (number, number));
     let recorded = events[usize::try_from(number).unwrap() - 1].mug;
     if recorded != 0 {
-        assert_eq!(replay.machine_mut().mug(), recorded, "event {number}");
+        assert_eq!(replay.machine_mut().0.mug(), recorded, "event {number}");
     }
     report
 }
@@ -174,7 +174,7 @@ fn replay_starts_from_a_rock() {
     for number in [LIFE, 20, 30, LAST] {
         let (mut replay, _) =
             play(&pier, machine(), None, &options(Some(number), Start::First), &mut ()).unwrap();
-        rock::write(dir.path(), number, &replay.machine_mut().snapshot().unwrap()).unwrap();
+        rock::write(dir.path(), number, &replay.machine_mut().0.snapshot().unwrap()).unwrap();
         let from_rock = play(&pier, machine(), None, &options(None, Start::Rock(number)), &mut ());
         let report = check_state(&events, from_rock, LAST);
         assert_eq!(report.replay.start, number);
@@ -218,7 +218,7 @@ fn a_chopped_log_needs_a_state() {
     let dir = tempfile::tempdir().unwrap();
     let pier = kernel::write(dir.path(), &events, &[20, 30]);
     let (mut replay, _) = play(&pier, machine(), None, &options(Some(20), Start::First), &mut ()).unwrap();
-    let jam = replay.machine_mut().snapshot().unwrap();
+    let jam = replay.machine_mut().0.snapshot().unwrap();
     drop(pier);
     fs::remove_dir_all(dir.path().join(".urb/log/0i0")).unwrap();
     let pier = Pier::open(
@@ -315,13 +315,13 @@ fn a_wrong_mug_is_found() {
     let mut seen = Seen::default();
     let outcome = play(&pier, machine(), Some(&store), &PlayOptions::default(), &mut seen);
     let Err(PlayError::Replay(ReplayFailure::Diverged(found))) = outcome else { panic!("{outcome:?}") };
-    assert_eq!((found.number, found.expected, found.found), (30, right ^ 1, right));
+    assert_eq!((found.number, found.expected, found.found), (30, (right ^ 1).into(), right.into()));
     assert_eq!(found.last_agreeing, Some(29));
     assert_eq!(seen.saved, [29], "the state before it is saved");
     let kept = store.load(u64::MAX).unwrap().snapshot.unwrap();
-    assert_eq!((kept.number, kept.mug), (29, events[28].mug));
+    assert_eq!((kept.number, kept.state_hash), (29, Some(events[28].mug.into())));
     let mut soft = PlayOptions::default();
-    soft.mugs = MugCheck::Soft;
+    soft.mugs = OnDivergence::Continue;
     let (replay, report) = play(&pier, machine(), None, &soft, &mut seen).unwrap();
     assert_eq!((replay.number(), report.replay.diverged), (LAST, 1));
     assert_eq!(report.replay.first_divergence, Some(found));
@@ -391,7 +391,7 @@ fn budgets_end_the_replay() {
     let events = kernel::events();
     let dir = tempfile::tempdir().unwrap();
     let pier = kernel::write(dir.path(), &events, &[]);
-    for reclaim in [Reclaim::Pack, Reclaim::Meld] {
+    for reclaim in [Reclaim::Quick, Reclaim::Thorough] {
         let small = NockMachine::new(Budget::default().memory_bytes_max(20_000));
         let mut seen = Seen::default();
         let mut options = PlayOptions::default();
@@ -426,7 +426,7 @@ fn reclaiming_memory_does_not_change_the_result() {
     machine.boot(&boot).unwrap();
     for event in &events[2..] {
         machine.poke(event.number, &event.jam).unwrap();
-        machine.reclaim(Reclaim::Meld).unwrap();
+        machine.reclaim(Reclaim::Thorough).unwrap();
         if event.mug != 0 {
             assert_eq!(machine.mug(), event.mug, "event {}", event.number);
         }
@@ -455,7 +455,7 @@ fn melding_frees_memory() {
     drop(large);
     let dir = tempfile::tempdir().unwrap();
     let pier = kernel::write(dir.path(), &events, &[]);
-    let mut outcomes = [Reclaim::Pack, Reclaim::Meld].map(|reclaim| {
+    let mut outcomes = [Reclaim::Quick, Reclaim::Thorough].map(|reclaim| {
         let small = NockMachine::new(Budget::default().memory_bytes_max(450_000));
         let mut options = PlayOptions::default();
         options.reclaim = reclaim;
@@ -577,13 +577,17 @@ fn replay_does_not_start_from_a_state_of_another_log() {
         assert_eq!(store.load(u64::MAX).unwrap().snapshot.unwrap().number, 12, "nothing is written over it");
     }
     // The other ship's state, under the mug of this one.
-    let forged = Snapshot { number: 13, mug: events[12].mug, ..store.load(12).unwrap().snapshot.unwrap() };
+    let forged = Snapshot {
+        number: 13,
+        state_hash: Some(events[12].mug.into()),
+        ..store.load(12).unwrap().snapshot.unwrap()
+    };
     store.save(&forged).unwrap();
     let outcome = play(&pier, machine(), Some(&store), &options(Some(13), Start::Nearest), &mut ());
     assert!(matches!(outcome, Err(PlayError::Replay(_))), "{:?}", outcome.map(|(_, report)| report));
     // The state of event 12, in the rock of event 30.
     let (mut replay, _) = play(&pier, machine(), None, &options(Some(12), Start::First), &mut ()).unwrap();
-    rock::write(pier.root(), 30, &replay.machine_mut().snapshot().unwrap()).unwrap();
+    rock::write(pier.root(), 30, &replay.machine_mut().0.snapshot().unwrap()).unwrap();
     for target in [30, 31, LAST] {
         let outcome = play(&pier, machine(), None, &options(Some(target), Start::Rock(30)), &mut ());
         assert!(matches!(outcome, Err(PlayError::OtherState { number: 30, .. })), "{target}");
@@ -597,7 +601,10 @@ fn replay_does_not_start_from_a_state_of_another_log() {
 
 #[test]
 fn each_setter_changes_its_field() {
-    let options = PlayOptions::default().target(5).reclaim(Reclaim::Meld).snapshot_every(6);
-    assert_eq!((options.target, options.reclaim, options.snapshot_every), (Some(5), Reclaim::Meld, Some(6)));
+    let options = PlayOptions::default().target(5).reclaim(Reclaim::Thorough).snapshot_every(6);
+    assert_eq!(
+        (options.target, options.reclaim, options.snapshot_every),
+        (Some(5), Reclaim::Thorough, Some(6))
+    );
     assert_eq!(samestep_lmdb_replay::vere::maintain::ChopOptions::default().keep(7).keep, 7);
 }

@@ -257,7 +257,7 @@ fn verify_and_salvage_survive_random_corruption() {
         if round % 10 == 0 {
             let saved = dir.path().join("saved");
             let options = SalvageOptions { identity: Some(ZOD), write: WRITE };
-            salvage(&root, &saved, options).unwrap();
+            salvage(&root, &saved, options, ProcessIds::Honour).unwrap();
             fs::remove_dir_all(&saved).unwrap();
         }
         fs::write(&files[which], &whole[which]).unwrap();

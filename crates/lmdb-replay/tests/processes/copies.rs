@@ -105,7 +105,7 @@ fn an_exported_snapshot_is_of_one_save() {
         let file = fs::OpenOptions::new().write(true).open(chk.join(name)).unwrap();
         file.set_modified(UNIX_EPOCH).unwrap();
     }
-    let copied = export(&root, &copy, Live::Allow, |file| {
+    let copied = export(&root, &copy, Live::Allow, ProcessIds::Honour, |file| {
         // At this time, north.bin is already copied.
         if file.ends_with("chk/south.bin") {
             put_snapshot(&chk, 50);
@@ -126,7 +126,7 @@ fn an_export_during_a_save_succeeds() {
     make_pier(&root, DiskVersion::Epochs, 50);
     let patch = root.join(".urb/chk/control.bin");
     fs::write(&patch, "patch").unwrap();
-    let copied = export(&root, &copy, Live::Allow, |file| {
+    let copied = export(&root, &copy, Live::Allow, ProcessIds::Honour, |file| {
         // At this time, control.bin is already copied.
         if file.ends_with("chk/south.bin") {
             fs::remove_file(&patch).unwrap();
@@ -158,7 +158,7 @@ fn one_export_at_a_time_to_one_dir() {
     let [root, copy] = ["pier", "copy"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
     let mut second = None;
-    let copied = export(&root, &copy, Live::Refuse, |_| {
+    let copied = export(&root, &copy, Live::Refuse, ProcessIds::Honour, |_| {
         if second.is_none() {
             second = Some(run(&["export", text(&root), text(&copy)]).status.code());
         }
