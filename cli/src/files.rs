@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 
 use samestep_compose::{Project, Selection};
-use samestep_sim::command::{Note, NoteKind, Output, replace_file, with_temporary_file};
+use samestep_sim::command::{Note, NoteKind, Output, read_text, replace_file, with_temporary_file};
 use serde_json::{Value, json};
 
 use crate::Result;
@@ -139,7 +139,7 @@ impl Files {
         // Rust tests keep their files in the same directory.
         let may_be_of_rust = self.directory().join("Cargo.toml").exists();
         let is_orphaned = |path: &PathBuf| {
-            let text = String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
+            let text = read_text(path).unwrap_or_default();
             let is_of_compose = path.file_stem().is_some_and(|it| it.to_string_lossy().contains("compose"))
                 || text.contains(r#""services":[""#);
             path.extension() == own.extension()
@@ -241,7 +241,7 @@ fn list<T: for<'a> From<&'a str>>(array: &Value) -> Vec<T> {
 
 /// Reads a file of a failure's directory.
 pub(crate) fn read_json(path: &Path) -> Result<Value> {
-    let value = fs::read(path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+    let value = read_text(path).and_then(|text| Ok(serde_json::from_str(&text)?));
     Ok(value.map_err(|error| {
         format!(
             "cannot read {}: {error}; name the directory of one failure, such as sim-failures/1",

@@ -54,7 +54,11 @@ static int has_byte(int pipe) {
 static void wait_by_sleeping(void) {
     int pipe = start_child();
     sleep_ms(2);
+#ifdef WAITS
+    while (!has_byte(pipe)) sleep_ms(1);
+#else
     if (!has_byte(pipe)) FAIL("the child is late");
+#endif
 }
 
 // Starts before the faults, as a client with `ready: setup_complete` does.

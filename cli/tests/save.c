@@ -39,6 +39,7 @@ static int perform(const char *step) {
     STEP("unlink", unlink("data") == 0);
     STEP("move-aside", rename("data", "data.old") == 0);
     STEP("link-aside", (unlink("data.old"), link("data", "data.old") == 0));
+    STEP("link-down", (unlink("old/data"), link("data", "old/data") == 0));
     STEP("dirsync", fsync(open(".", O_RDONLY)) == 0);
     STEP("confirm", write(1, "saved\n", 6) == 6);
     STEP("wait", sleep(60) == 0);

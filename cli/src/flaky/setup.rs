@@ -1,9 +1,9 @@
 //! The settings of a search, the project that follows from them, and the record from which a replay gets them again.
 
 use std::collections::BTreeMap;
+use std::env;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{env, fs};
 
 use samestep_compose::{Counts, LoneCommand, Project};
 use samestep_guest::service::Bind;
@@ -153,7 +153,8 @@ impl Setup {
         let own = path(&program.id);
         let former: Vec<PathBuf> =
             build.fitting(&program.former_id).iter().map(|it| path(&it.former_id)).collect();
-        let texts: Vec<String> = former.iter().filter_map(|it| fs::read_to_string(it).ok()).collect();
+        let texts: Vec<String> =
+            former.iter().filter_map(|it| samestep_sim::command::read_text(it).ok()).collect();
         match &former[..] {
             _ if own.exists() || texts.is_empty() => own,
             [only] => only.clone(),

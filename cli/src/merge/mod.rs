@@ -78,7 +78,7 @@ fn read(path: &Path) -> Result<Report> {
     if !metadata.is_file() || metadata.len() > BYTES_MAX {
         return Err(format!("it is not a file of at most {} MiB; {ADVICE}", BYTES_MAX >> 20).into());
     }
-    let text = fs::read_to_string(path)?;
+    let text = samestep_sim::command::read_text(path)?;
     let report = Report::from_json(&text).map_err(|error| format!("{error}; {ADVICE}"))?;
     match report.version {
         _ if report.master_seed.is_empty() => {

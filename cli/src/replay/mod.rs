@@ -8,7 +8,7 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use samestep_compose::{Exec, Project};
-use samestep_sim::command::{ExplainedRun, FixSearch, Output, SAVED_FILE, replay};
+use samestep_sim::command::{ExplainedRun, FixSearch, Output, SAVED_FILE, read_text, replay};
 
 use crate::Result;
 use crate::args::{RESULTS, ReplayArgs};
@@ -76,6 +76,12 @@ pub(crate) fn repeat(
     let Some(check) = check else {
         return Ok(match run.failure {
             Some(_) => verdict_of_failure(&run, "the replayed run"),
+            None if run.is_of_older_line && (search.similar_runs == Some(0) || !has_saved_cause) => {
+                Verdict::NotConfirmed(
+                    "the replayed run passes, but its line is from an older release. No other run was made"
+                        .to_owned(),
+                )
+            }
             None if search.similar_runs == Some(0) || !has_saved_cause => {
                 Verdict::Passed("the replayed run. No other run was made".to_owned())
             }
@@ -148,7 +154,7 @@ pub(crate) fn saved_in(path: &Path) -> Result<(String, PathBuf)> {
     let [line, message] =
         [&report["replay"], &report["failure"]["message"]].map(|it| it.as_str().unwrap_or_default());
     // Releases did not write that file.
-    let saved = std::fs::read_to_string(path.join(SAVED_FILE)).ok().filter(|saved| saved.starts_with(line));
+    let saved = read_text(&path.join(SAVED_FILE)).ok().filter(|saved| saved.starts_with(line));
     let line = saved.unwrap_or_else(|| format!("{line} # {message}"));
     let parent = path.parent().filter(|it| path.file_name().is_some() && *it != Path::new(""));
     Ok((line, parent.map_or_else(|| path.join(".."), Into::into)))
@@ -159,7 +165,7 @@ fn flaky_file_with(line: &str) -> Option<PathBuf> {
     let without_comment = |line: &str| line.split(" #").next().map(str::to_owned);
     let has_line = |text: String| text.lines().any(|it| without_comment(it) == without_comment(line));
     let files = std::fs::read_dir("sim-regressions/flaky").ok()?.flatten().map(|it| it.path());
-    files.filter(|path| std::fs::read_to_string(path).is_ok_and(has_line)).min()
+    files.filter(|path| read_text(path).is_ok_and(has_line)).min()
 }
 
 /// The project, the replay line, and the directory for the files of the replay.
@@ -205,7 +211,7 @@ fn find(args: &ReplayArgs) -> Result<(Files, String, PathBuf)> {
         ));
     }
     // A report prints a line without its cause and its rate, which the regression file has.
-    let regressions = std::fs::read_to_string(files.regressions()).unwrap_or_default();
+    let regressions = read_text(&files.regressions()).unwrap_or_default();
     let saved =
         regressions.lines().find(|it| it.split_once(" #").is_some_and(|(line, _)| line == args.failure));
     Ok((files, saved.unwrap_or(&args.failure).to_owned(), directory))

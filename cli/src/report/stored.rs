@@ -31,8 +31,7 @@ impl Report {
     }
 
     pub(crate) fn from_json(text: &str) -> serde_json::Result<Self> {
-        let Stored::<Self> { mut report, notes, checks } =
-            serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
+        let Stored::<Self> { mut report, notes, checks } = serde_json::from_str(text)?;
         if report.notes.is_empty() {
             report.notes = notes.iter().flat_map(|line| released_notes(line)).collect();
         }

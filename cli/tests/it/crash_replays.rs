@@ -12,6 +12,7 @@ fn a_saved_failure_of_each_fault_replays_the_same_crash() {
     let project = require!(Project::new(""));
     project.write("data", &"o".repeat(40 * 4096));
     project.write("torn", &("n".repeat(10 * 4096) + &"o".repeat(4096) + &"n".repeat(29 * 4096)));
+    project.write("old/README", "");
     c::compile(&project.path(""), "save", include_str!("../save.c"), &[]);
     // The headline, the fault, and the lost and kept ranges.
     let facts = |story: &str| -> Vec<String> {
@@ -20,7 +21,9 @@ fn a_saved_failure_of_each_fault_replays_the_same_crash() {
         };
         story.lines().filter(is_fact).map(str::to_owned).collect()
     };
-    for name in ["kill", "power-cut", "far-power-cut", "full-disk", "full-disk-before-a-hole", "version-2"] {
+    for name in
+        ["kill", "power-cut", "far-power-cut", "full-disk", "full-disk-before-a-hole", "version-2", "posix"]
+    {
         let golden = |file| fs::read_to_string(format!("tests/golden/crash/{name}/{file}")).unwrap();
         project.write("sim-failures/1/project.json", &golden("project.json"));
         let output = project.command("replay sim-failures/1").output().unwrap();

@@ -101,7 +101,11 @@ fn shards_divide_the_runs_and_have_their_own_seeds() {
         "services: {a: {command: sh -c 'exit $$(od -An -N1 -tu1 /dev/urandom)'}}\nx-samestep: {clients: [a]}"
     ));
     let seeds = [1, 2].map(|shard| {
-        project.expect(&format!("test --runs 4 --shard {shard}/2 --shrink 0 --keep kept"), 1, "3 of 3 runs");
+        project.expect(
+            &format!("test --runs 4 --shard {shard}/2 --shrink 0 --output kept"),
+            1,
+            "3 of 3 runs",
+        );
         fs::remove_dir_all(project.path("sim-regressions")).unwrap();
         project.expect(&format!("replay kept/shard-{shard}/2"), 1, "").lines().next().unwrap().to_owned()
     });

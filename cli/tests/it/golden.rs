@@ -15,7 +15,7 @@ fn a_saved_failure_replays() {
         project.write(&format!("sim-failures/1/{name}"), &project.read(name));
     }
     project.expect("replay sim-failures/1", 1, "code 7");
-    project.expect("replay sim-failures/1", 1, "saved before a correction");
+    project.expect("replay sim-failures/1", 1, OLDER);
 }
 
 #[test]
@@ -101,12 +101,29 @@ fn a_saved_failure_and_lines_of_the_strategy_orders_keep_their_runs() {
 fn a_saved_failure_and_a_line_with_the_end_of_a_ring_keep_their_runs() {
     let project = require!(project_with("ring-end", "ring_end"));
     assert_failure_and_lines_repeat(&project, "the file is locked");
-    let saved = project.read("regression.txt");
-    for (line, warns) in [(line_of(&saved).to_owned(), false), (line_of(&saved).replace("fix_v1", ""), true)]
-    {
-        let output = project.command(&format!("replay '{line}'")).output().unwrap();
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert_eq!(text.contains("meets a correction"), warns, "{text}");
+}
+
+#[test]
+fn an_older_line_has_its_note_under_each_subcommand_and_alone_confirms_no_fix() {
+    for (directory, case, search) in [
+        ("machine", "early_client", "test --runs 1 --shrink 0"),
+        ("branch-point", "interpreter", "flaky --runs 1 --shrink 0 -- ./bare"),
+    ] {
+        let project = require!(project_with(directory, case));
+        project.write("test_a.py", "");
+        let entry = project.read("regression.txt");
+        write_failure(&project, &entry);
+        project.expect("replay sim-failures/1", 1, OLDER);
+        compile_case(&project, "bare", &[&format!("-DCASE={case}"), "-DWAITS"]);
+        project.expect(
+            "replay sim-failures/1 --runs 0",
+            3,
+            "NOT CONFIRMED: the replayed run passes, but its line",
+        );
+        project.write("sim-regressions/compose.txt", &entry);
+        project.write("sim-regressions/flaky/bare-e0ed9d03.txt", &entry);
+        compile_case(&project, "bare", &[&format!("-DCASE={case}")]);
+        project.expect(search, 1, OLDER);
     }
 }
 
@@ -215,7 +232,8 @@ fn assert_failure_and_lines_repeat(project: &Project, cause: &str) {
 #[track_caller]
 fn assert_repeats_as_failure(project: &Project, entry: &str, cause: &str) {
     write_failure(project, entry);
-    project.expect("replay sim-failures/1", 1, cause);
+    let text = project.expect("replay sim-failures/1", 1, OLDER);
+    assert!(text.contains(cause), "{text}");
     if is_root(project) || json_of(project, "project.json")["flaky"].is_null() {
         assert_same_run(project, entry);
     }
@@ -270,6 +288,7 @@ fn assert_shape(golden: &Value, new: &Value, path: &str) {
     }
 }
 
+const OLDER: &str = "this line is from an older release";
 const BARE: &str = include_str!("../bare.c");
 const BARE_CASES: &str = include_str!("../bare-cases.c");
 const BARE_FLAGS: [&str; 3] = ["-static", "-nostdlib", "-fno-stack-protector"];

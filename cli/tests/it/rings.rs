@@ -53,14 +53,7 @@ x-samestep: {{clients: [client], faults: none, duration: 1s}}"
     c::compile(&project.path(""), "successor", SUCCESSOR, &[]);
     let story = project.expect("test --runs 64 --fail-fast --jobs 1", 1, "the file is locked");
     assert!(story.contains("io_uring releases the files of a closed ring"), "{story}");
-    let saved = project.read("sim-failures/1/regression.txt");
-    let line = saved.lines().find(|it| !it.starts_with('#')).unwrap().split(' ').next().unwrap();
-    let warns = |line: &str| {
-        let output = project.command(&format!("replay '{line}'")).output().unwrap();
-        assert_eq!(output.status.code(), Some(1));
-        String::from_utf8([output.stdout, output.stderr].concat()).unwrap().contains("meets a correction")
-    };
-    assert_eq!([warns(line), warns(&line.replace("fix_v1", ""))], [false, true]);
+    project.expect("replay sim-failures/1", 1, "the file is locked");
 }
 
 #[test]

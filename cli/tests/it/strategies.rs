@@ -114,7 +114,7 @@ fn a_restart_waits_for_the_grace_period_of_its_service() {
 #[test]
 fn a_saved_kill_within_the_grace_period_passes_and_says_why() {
     let project = require!(project(DRAINS, "stop_grace_period: 60s", "faults: {without: [crash]}"));
-    project.expect("replay 11403231597033101454@203001012c0fe9ea:node.65.20000=1,node.67.20000=1,node.67.20001=1,setup.19.0=1", 0, "saved before a correction of restarts");
+    project.expect("replay 11403231597033101454@203001012c0fe9ea:node.65.20000=1,node.67.20000=1,node.67.20001=1,setup.19.0=1", 3, "from an older release");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::SystemTime;
 
-/// The machine on which a program starts, from [`Providers::start_program`](crate::Providers::start_program).
+/// The machine on which a program starts, as a simulator describes it to samestep-guest.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Host {
@@ -18,7 +18,7 @@ pub struct Host {
     /// Whether the program is restarted if it fails, so that its error is not seen.
     pub restarts: bool,
     /// A function for the program's process to call once, before `main`. Each later check of a simulator, such as
-    /// `assert_always!`, then calls its argument with bytes for [`apply_check`](crate::Providers::apply_check).
+    /// `assert_always!`, then calls its argument with bytes for [`apply_check`](crate::simulator::Simulator::apply_check).
     #[expect(clippy::type_complexity, reason = "an alias would be another public name")]
     pub forward_checks: Option<fn(fn(&[u8]))>,
     /// Only for samestep-guest: whether the program runs as in a container.

@@ -9,8 +9,8 @@ use samestep_provider_traits::{
 };
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
 use samestep_sim::{
-    ClockConfiguration, Down, FaultFamily, SimProviders, SimTime, SimWorld, StorageConfiguration,
-    WorldConfig, set_sim_seed,
+    ClockConfiguration, DiskFaultRates, Down, FaultFamily, SimProviders, SimTime, SimWorld,
+    StorageConfiguration, WorldConfig,
 };
 
 use super::add_node;
@@ -55,11 +55,13 @@ fn trace_hash(context: &LaneContext, transcript: &mut Transcript, seeds: u64) ->
 }
 
 fn run(seed: u64) -> SimWorld {
-    set_sim_seed(seed);
-    let config = WorldConfig::new(seed)
-        .storage(StorageConfiguration::random_for_seed())
-        .clocks(ClockConfiguration::random_for_seed());
-    let world = SimWorld::with_config(config);
+    let clocks = ClockConfiguration {
+        offset_max: Duration::from_secs(1),
+        drift_ppm_max: 200,
+        steps_per_second: RATE,
+        step_max: Duration::from_secs(10),
+    };
+    let world = SimWorld::with_config(WorldConfig::new(seed).storage(faulty_disk(seed)).clocks(clocks));
     let nodes = ["a", "b", "c"].map(|name| add_node(&world, name));
     for round in 0..3_u64 {
         for node in nodes {
@@ -72,6 +74,27 @@ fn run(seed: u64) -> SimWorld {
     }
     world.run_until_empty();
     world
+}
+
+/// A disk with each kind of fault. Half of the seeds have large sectors, which a crash can tear.
+fn faulty_disk(seed: u64) -> StorageConfiguration {
+    let rates = DiskFaultRates {
+        read_errors_per_second: RATE,
+        write_errors_per_second: RATE,
+        sync_failures_per_second: RATE,
+        short_reads_per_second: RATE,
+        short_writes_per_second: RATE,
+        misdirected_reads_per_second: RATE,
+        misdirected_writes_per_second: RATE,
+        phantom_writes_per_second: RATE,
+        bit_rots_per_second: RATE,
+        latent_errors_per_second: RATE,
+        stalls_per_second: RATE,
+        throttles_per_second: RATE,
+        full_disks_per_second: RATE,
+    };
+    let sector_bytes = if seed.is_multiple_of(2) { 512 } else { 4096 };
+    StorageConfiguration { rates, sector_bytes, atomic_bytes: 512, ..StorageConfiguration::default() }
 }
 
 /// Sleeps, draws, spawns, writes and reads. Errors do not matter.
@@ -102,3 +125,6 @@ async fn program(providers: SimProviders, round: u64) {
 fn millis_of(clock: SystemTime) -> u64 {
     clock.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| u64::from(since.subsec_millis()))
 }
+
+/// Faults of each kind per simulated second.
+const RATE: f64 = 0.5;

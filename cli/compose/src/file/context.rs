@@ -170,15 +170,19 @@ impl Context {
         }
         self.charge(bytes.len().max(FILE_CHARGE_BYTES_MIN), origin)?;
 
-        let text = decode(&bytes).trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
-        let Some((offset, c)) =
-            text.char_indices().find(|&(_, c)| c.is_control() && !matches!(c, '\n' | '\t'))
-        else {
+        let (text, _, has_errors) = encoding_rs::UTF_8.decode(&bytes);
+        let text = text.replace("\r\n", "\n").replace('\r', "\n");
+        let is_wrong = |c: char| {
+            (c.is_control() && !matches!(c, '\n' | '\t')) || (has_errors && c == char::REPLACEMENT_CHARACTER)
+        };
+        let Some((offset, c)) = text.char_indices().find(|&(_, c)| is_wrong(c)) else {
             return Ok(text);
         };
         let at = file.with_line(1 + text[..offset].matches('\n').count());
         Err(match c {
-            INVALID => at.error("the line is not valid text; save the file as UTF-8"),
+            '\0' | char::REPLACEMENT_CHARACTER => {
+                at.error("the line is not valid text; save the file as UTF-8")
+            }
             _ => at.error(format!("the line has the control character {c}; remove it")),
         })
     }
@@ -198,29 +202,9 @@ fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Decodes UTF-8 or UTF-16, which it detects as section 5.2 of YAML 1.2 does.
-fn decode(bytes: &[u8]) -> String {
-    let unit = match bytes {
-        [0xff, 0xfe, ..] | [_, 0, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] | [0, _, ..] => u16::from_be_bytes,
-        _ => {
-            let mut text = String::new();
-            for chunk in bytes.utf8_chunks() {
-                text.push_str(chunk.valid());
-                text.extend(chunk.invalid().first().map(|_| INVALID));
-            }
-            return text;
-        }
-    };
-    let units = bytes.chunks(2).map(|pair| pair.try_into().map_or(INVALID as u16, unit));
-    char::decode_utf16(units).map(|c| c.unwrap_or(INVALID)).collect()
-}
-
 /// The limit on nested collections, nested variables, and chains of `extends` and `include`.
 pub(super) const DEPTH_MAX: usize = 64;
 const ERRORS_MAX: usize = 100;
 const FILE_BYTES_MAX: usize = 1 << 20;
 const FILE_CHARGE_BYTES_MIN: usize = 1 << 10;
 const EXPANDED_BYTES_MAX: usize = 16 << 20;
-/// Stands for bytes that cannot be decoded. No accepted file contains it.
-const INVALID: char = '\0';

@@ -559,7 +559,8 @@ pub(crate) fn show_run(
     if let Some(path) = &environment.export {
         output.push_str(&export(path, &outcome));
     }
-    if environment.one_run().is_some() || is_other || !changes.is_empty() || !warnings.is_empty() {
+    let has_notes = is_other || outcome.caveat.is_some() || !changes.is_empty() || !warnings.is_empty();
+    if environment.one_run().is_some() || has_notes {
         // The user asked for this text, or must see it. A test harness would hide printed text if the test passes.
         print_now(output.trim_end());
     } else {
@@ -570,8 +571,8 @@ pub(crate) fn show_run(
 
 /// Says that a replay line did not fail. That shows a fix only if the line still describes the same run.
 pub(crate) fn passed_replay_text(replay: &Replay, outcome: &Outcome) -> String {
-    let hint = if outcome.has_older_model() {
-        "a correction may have changed the run, so its bug may remain".to_owned()
+    let hint = if outcome.is_of_older_line() {
+        "its line is from an older release, so its bug may remain".to_owned()
     } else {
         other_path(replay, outcome).unwrap_or_else(|| Wording::of(outcome.parts.kind).check_line.to_owned())
     };

@@ -7,6 +7,7 @@ mod services;
 pub use crate::campaign::TYPED_BYTES_MAX;
 pub use crate::campaign::environment::new_seed;
 pub use crate::campaign::replay_line::rate::Rate;
+pub use crate::campaign::replay_line::text::read_text;
 pub use crate::campaign::search::outlines::Obstacle;
 pub use crate::campaign::search::similar::{Recheck, SavedResult};
 pub use crate::campaign::search::tally::{StrategyTally, Tally};

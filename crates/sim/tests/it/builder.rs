@@ -1,8 +1,6 @@
 //! The builder: the names, defaults and rules of moonpool-sim 0.2.
 
 use std::error::Error;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -11,12 +9,9 @@ use samestep_provider_traits::{
     NetworkProvider, Providers, TaskProvider, TcpListener, TcpStream, TimeProvider,
 };
 use samestep_sim::{
-    Attrition, FaultContext, FaultFamily, FaultInjector, InvariantCheck, IterationControl, LocalityConfig,
-    NetworkConfiguration, Process, ProcessFuture, RebootKind, SimContext, SimulationBuilder,
+    FaultFamily, InvariantCheck, IterationControl, NetworkConfiguration, SimContext, SimulationBuilder,
     WorkloadTopology, buggify, panic_on_assertion_violations, sometimes_assert,
 };
-
-type Outcome = Result<(), Box<dyn Error>>;
 
 fn quiet() -> SimulationBuilder {
     SimulationBuilder::new().network(NetworkConfiguration::without_faults()).ignore_environment()
@@ -88,7 +83,7 @@ fn run_panics_on_failure_and_run_report_does_not() {
         ctx.sleep(Duration::from_millis(1)).await;
         Err::<(), _>("no answer")
     };
-    let report = quiet().set_iterations(2).run_report(workload);
+    let report = quiet().run_count(IterationControl::FixedCount(2)).run_report(workload);
     assert_eq!((report.failed_runs, report.seeds_failing.len(), report.replays.len()), (2, 2, 2));
     assert!(report.individual_metrics[0].as_ref().unwrap_err().contains("client-0: no answer"), "{report}");
     let loud = std::panic::catch_unwind(|| quiet().run(workload)).unwrap_err();
@@ -100,9 +95,12 @@ fn run_panics_on_failure_and_run_report_does_not() {
 fn seeds_are_those_that_were_set() {
     let seeds = |builder: SimulationBuilder| builder.run(|_| async {}).seeds_used;
     assert_eq!(seeds(quiet().set_seed(7).run_count(IterationControl::FixedCount(1))), [7]);
-    let three = seeds(quiet().set_debug_seeds(vec![3, 5]).set_iterations(3));
-    assert_eq!((three.len(), &three[..2]), (3, &[3, 5][..]));
-    assert_eq!(seeds(quiet().set_iterations(3)), seeds(quiet().set_iterations(3)));
+    let three = seeds(quiet().set_seed(3).run_count(IterationControl::FixedCount(3)));
+    assert_eq!((three.len(), three[0]), (3, 3));
+    assert_eq!(
+        seeds(quiet().run_count(IterationControl::FixedCount(3))),
+        seeds(quiet().run_count(IterationControl::FixedCount(3)))
+    );
     let in_no_time = seeds(quiet().jobs(1).run_count(IterationControl::TimeLimit(Duration::ZERO)));
     assert_eq!(in_no_time.len(), 1);
 }
@@ -151,7 +149,7 @@ fn json_invariants_are_checked_and_violations_panic_on_request() {
 
 #[test]
 fn buggify_sites_are_active_in_a_quarter_of_runs_and_listed() {
-    let report = quiet().set_iterations(400).run(|_| async {
+    let report = quiet().run_count(IterationControl::FixedCount(400)).run(|_| async {
         for _ in 0..20 {
             let _ = buggify!("slow path");
         }
@@ -163,99 +161,6 @@ fn buggify_sites_are_active_in_a_quarter_of_runs_and_listed() {
     assert!(site.to_string().contains("builder.rs:"), "{site}");
     let off = quiet().buggify(0.0, 0.0).run(|_| async { assert!(!buggify!("never")) });
     assert_eq!(off.failed_runs, 0);
-}
-
-struct Boots;
-
-impl Process for Boots {
-    fn name(&self) -> &str {
-        "boots"
-    }
-
-    fn run(self: Box<Self>, context: SimContext) -> ProcessFuture {
-        Box::pin(async move {
-            let key = format!("{} boot {}", context.name(), context.boot());
-            context.state().publish(key, context.last_down());
-            context.shutdown().requested().await;
-            Ok(())
-        })
-    }
-}
-
-struct Plan;
-
-impl FaultInjector for Plan {
-    fn name(&self) -> &str {
-        "plan"
-    }
-
-    fn inject(self: Box<Self>, context: FaultContext) -> Pin<Box<dyn Future<Output = Outcome>>> {
-        Box::pin(async move {
-            let second = Duration::from_secs(1);
-            context.sleep(second).await;
-            context.reboot("process-0", RebootKind::Crash, second).await;
-            context.reboot("process-1", RebootKind::Graceful, second).await;
-            assert_eq!(context.tagged("role", "b").collect::<Vec<_>>(), ["process-1"]);
-            context.sleep(second).await;
-            context.kill("process-1", RebootKind::CrashAndWipe).await;
-            assert_eq!(context.dead_count(), 1);
-            context.boot("process-1");
-            let isolated = context.isolate("process-0");
-            let node = |name: &str| {
-                context.world().nodes().into_iter().find(|node| context.world().node_name(*node) == name)
-            };
-            let (zero, one) = (node("process-0").unwrap(), node("process-1").unwrap());
-            assert!(context.world().network().is_partitioned(zero, one));
-            context.heal(isolated);
-            assert!(!context.world().network().is_partitioned(zero, one));
-            context.pause("process-0");
-            context.sleep(second).await;
-            context.resume("process-0");
-            Ok(())
-        })
-    }
-}
-
-#[test]
-fn processes_are_killed_by_plan_and_know_how_they_went_down() {
-    let report = quiet()
-        .processes("process", 2, || Box::new(Boots))
-        .tags(&[("role", &["a", "b"])])
-        .fault_injector(|| Plan)
-        .register_workload("user", |ctx: SimContext| async move {
-            ctx.sleep(Duration::from_secs(10)).await;
-            let how = |key: &str| ctx.state().get::<Option<RebootKind>>(key);
-            assert_eq!(how("process-0 boot 0"), Some(None));
-            assert_eq!(how("process-0 boot 1"), Some(Some(RebootKind::Crash)));
-            assert_eq!(how("process-1 boot 1"), Some(Some(RebootKind::Graceful)));
-            assert_eq!(how("process-1 boot 2"), Some(Some(RebootKind::CrashAndWipe)));
-        })
-        .run_registered();
-    assert_eq!(report.faults[&FaultFamily::Crash], 1);
-    assert_eq!(report.faults[&FaultFamily::GracefulReboot], 1);
-}
-
-#[test]
-fn machines_go_down_together() {
-    let attrition = Attrition {
-        graceful: 0,
-        pause: 0,
-        scope: samestep_sim::AttritionScope::PerMachine,
-        ..Attrition::default()
-    };
-    let locality = LocalityConfig { data_centres: 1, zones: 2, machines: 1, processes: 2 };
-    let report = quiet()
-        .cluster("process", locality, || Box::new(Boots))
-        .attrition(attrition)
-        .chaos_duration(Duration::from_secs(60))
-        .register_workload("user", |ctx: SimContext| async move {
-            let zones: Vec<_> = ctx.servers().map(|peer| peer.locality.unwrap().zone).collect();
-            assert_eq!(zones, [0, 0, 1, 1]);
-            ctx.sleep(Duration::from_secs(60)).await;
-        })
-        .run_registered();
-    let crashes = report.faults[&FaultFamily::Crash];
-    assert!(crashes >= 2 && crashes.is_multiple_of(2), "{crashes}");
 }
 
 struct Greeter;
@@ -317,10 +222,9 @@ impl<P: Providers> Workload<P> for Visitor {
 
 #[test]
 fn workloads_have_their_own_addresses_beside_other_members() {
-    let builder = quiet().jobs(1).processes("process", 2, || Box::new(Boots)).register_workload(
-        "user",
-        |ctx: SimContext| async move { ctx.sleep(Duration::from_millis(1)).await },
-    );
+    let builder = quiet().jobs(1).register_workload("user", |ctx: SimContext| async move {
+        ctx.sleep(Duration::from_millis(1)).await;
+    });
     let report = builder.workloads().servers(1, |_number| Greeter).clients(1, |_number| Visitor).run();
     assert_eq!(report.successful_runs, 1);
 }

@@ -85,9 +85,9 @@ fn a_saved_line_names_the_files_that_have_changed() {
     let path = directory.path().join("saved.txt");
     let report = |seeds, files: &'static [(&str, u64)], is_fixed: bool| {
         search(seeds).regressions(&path).report(|test| {
-            test.client("user", move |node| async move {
+            test.client("user", move |_| async move {
                 for (name, digest) in files {
-                    node.providers().note_input(name, *digest);
+                    crate::simulator().note_input(name, *digest);
                 }
                 if is_fixed { Ok(()) } else { Err("broken".into()) }
             });
@@ -95,21 +95,21 @@ fn a_saved_line_names_the_files_that_have_changed() {
     };
     let (line, _) =
         report(1, &[("shop", 1), ("libssl.so.3", 2), ("shop", 1)], false).replays().next().unwrap();
-    assert_eq!(line.split_once('~').unwrap().1.len(), 18, "{line}");
+    assert_eq!(line.split_once('~').unwrap().1.len(), 12, "{line}");
     assert!(std::fs::read_to_string(&path).unwrap().contains(&line));
     let same = report(0, &[("shop", 1), ("libnew.so", 3)], true);
     assert!(same.runs() == 1 && !same.text().contains("has changed"), "{}", same.text());
     let changed = report(0, &[("shop", 1), ("libssl.so.3", 4)], true);
     assert!(changed.is_ok() && changed.text().contains("libssl.so.3 has changed"), "{}", changed.text());
     assert_eq!(changed.text().matches("has changed").count(), 1);
-    assert!(!same.text().contains("correction") && !same.text().contains("another path"), "{}", same.text());
-    std::fs::write(&path, line.replace("cpu_v5", "").replace('~', "node.7.0=1~")).unwrap();
-    let old = report(0, &[("shop", 1)], true);
     assert!(
-        old.text().contains("correction of the simulated CPU") && old.text().contains("another path"),
+        !same.text().contains("older release") && !same.text().contains("another path"),
         "{}",
-        old.text()
+        same.text()
     );
+    std::fs::write(&path, line.replace('~', "node.7.0=1~")).unwrap();
+    let other = report(0, &[("shop", 1)], true);
+    assert!(other.text().contains("another path"), "{}", other.text());
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn a_divergence_lists_uncontrolled_inputs() {
     static RUNS: AtomicU64 = AtomicU64::new(0);
     let report = search(1).check_every(1).report(|test| {
         test.client("user", |node| async move {
-            node.providers().note_uncontrolled("libm.so\u{1b} has the instruction rdrand");
+            crate::simulator().note_uncontrolled("libm.so\u{1b} has the instruction rdrand");
             node.note("run", RUNS.fetch_add(1, Ordering::Relaxed));
             Ok(())
         });
@@ -133,8 +133,8 @@ fn a_divergence_lists_uncontrolled_inputs() {
 fn a_node_knows_whether_the_test_has_chaos() {
     for has_chaos in [false, true] {
         search(1).run(|test| {
-            test.client("user", move |node| async move {
-                assert_eq!(node.providers().start_program().has_chaos, has_chaos);
+            test.client("user", move |_| async move {
+                assert_eq!(crate::simulator().start_program().has_chaos, has_chaos);
                 Ok(())
             });
             if has_chaos {
@@ -149,7 +149,8 @@ fn checks_of_another_process_count_in_the_run() {
     let checks = errors_of_child(|| {
         let world = samestep_sim::SimWorld::new();
         let node = world.add_node("program", [10, 0, 0, 1].into());
-        let forward_checks = world.providers(node).start_program().forward_checks.unwrap();
+        let mut start = world.spawn(Some(node), "start", async { crate::simulator().start_program() });
+        let forward_checks = world.block_on(&mut start).unwrap().unwrap().forward_checks.unwrap();
         drop(world);
         forward_checks(|check| std::io::stderr().write_all(&[check, b"\n"].concat()).unwrap());
         samestep_sim::assert_sometimes_each!("sent each", [3, 4]);
@@ -159,8 +160,8 @@ fn checks_of_another_process_count_in_the_run() {
     });
     let report = search(1).report(|test| {
         let checks = checks.clone();
-        test.client("user", move |node| {
-            checks.lines().for_each(|check| node.providers().apply_check(check.as_bytes()));
+        test.client("user", move |_| {
+            checks.lines().for_each(|check| crate::simulator().apply_check(check.as_bytes()));
             async { Ok(()) }
         });
     });

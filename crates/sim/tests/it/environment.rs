@@ -452,7 +452,7 @@ mod child {
                 storage
                     .create_entry("link".as_ref(), NewEntry::Symlink { target: "../../outside".into() })
                     .await?;
-                context.providers().print_line("stored \u{1b}\"");
+                crate::simulator().print_line("stored \u{1b}\"");
                 if is_child { Err("it was unlucky".into()) } else { Ok(()) }
             });
         });

@@ -7,8 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use samestep_provider_traits::{
-    File, NetworkProvider, OpenOptions, Providers, StorageProvider, TaskProvider, TcpListener, TcpStream,
-    UdpSocket,
+    File, NetworkProvider, OpenOptions, StorageProvider, TaskProvider, TcpListener, TcpStream, UdpSocket,
 };
 use samestep_sim::{Chaos, Check, Down, SimContext, Test};
 
@@ -88,7 +87,7 @@ fn the_report_shows_the_last_events_of_the_failed_member_and_its_peer() {
         let _bystander = test.node("bystander", 1, keep);
         test.client("client", |context| async move {
             let stream = context.connect("server:80").await?;
-            context.providers().print_line(&format!("\u{1b}[31mconnected {}", "x".repeat(1000)));
+            crate::simulator().print_line(&format!("\u{1b}[31mconnected {}", "x".repeat(1000)));
             stream.write_all(b"hello".to_vec()).await.0?;
             stream.read_exact(vec![0]).await.0?;
             Ok(())

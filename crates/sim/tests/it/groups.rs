@@ -1,15 +1,14 @@
-//! Tags and locations of members: partitions and attrition by group, and configurations that are drawn per run.
+//! Tags and locations of members: partitions and attrition by group, and plans of faults.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use samestep_provider_traits::{File, OpenOptions, StorageProvider, TimeProvider};
+use samestep_provider_traits::TimeProvider;
 use samestep_sim::{
-    Attrition, AttritionScope, Chaos, Check, CheckReport, ClockConfiguration, FaultContext, FaultFamily,
-    FaultInjector, LocalityConfig, NetworkConfiguration, NetworkFaults, PartitionStrategy, Process,
-    ProcessFuture, SimContext, SimulationBuilder, StorageConfiguration, Test,
+    Attrition, AttritionScope, Chaos, Check, CheckReport, ClockConfiguration, Down, FaultContext,
+    FaultFamily, NetworkConfiguration, NetworkFaults, PartitionStrategy, SimContext, Test,
 };
 
 const MS: Duration = Duration::from_millis(1);
@@ -79,27 +78,15 @@ fn partitions_by_group_isolate_the_members_of_one_tag() {
     });
 }
 
-struct Idle;
-
-impl Process for Idle {
-    fn name(&self) -> &str {
-        "idle"
-    }
-
-    fn run(self: Box<Self>, context: SimContext) -> ProcessFuture {
-        Box::pin(idle(context))
-    }
-}
-
-struct Looks;
-
-impl FaultInjector for Looks {
-    fn name(&self) -> &str {
-        "looks"
-    }
-
-    fn inject(self: Box<Self>, context: FaultContext) -> ProcessFuture {
-        Box::pin(async move {
+#[test]
+fn partitions_by_group_isolate_machines_and_zones() {
+    check(5, |test| {
+        let _servers = test.node("server", 4, idle).location(|number| [0, number / 2, number % 2]);
+        test.client("user", |context| async move {
+            context.sleep(Duration::from_secs(40)).await;
+            Ok(())
+        });
+        test.inject("looks", |context| async move {
             let seen = Rc::default();
             sides_seen(context.clone(), Rc::clone(&seen)).await;
             let numbered = |numbers: &[usize]| numbers.iter().map(|n| format!("server-{n}")).collect();
@@ -110,26 +97,69 @@ impl FaultInjector for Looks {
             assert!(seen.borrow().is_subset(&expected), "{seen:?}");
             assert!(seen.borrow().len() > 3, "{seen:?}");
             Ok(())
-        })
-    }
+        });
+        test.chaos(Chaos::none().network(NetworkConfiguration::without_faults(), by_group()).for_secs(30));
+    });
 }
 
 #[test]
-fn partitions_by_group_isolate_machines_and_zones() {
-    let locality = LocalityConfig { data_centres: 1, zones: 2, machines: 2, processes: 1 };
-    let report = SimulationBuilder::new()
-        .network(NetworkConfiguration::without_faults())
-        .network_faults(by_group())
-        .ignore_environment()
-        .set_iterations(5)
-        .cluster("server", locality, || Box::new(Idle))
-        .fault_injector(|| Looks)
-        .chaos_duration(Duration::from_secs(30))
-        .register_workload("user", |context: SimContext| async move {
-            context.sleep(Duration::from_secs(40)).await;
-        })
-        .run_registered();
-    assert_eq!(report.successful_runs, 5);
+fn machines_go_down_together() {
+    let attrition =
+        Attrition { graceful: 0, pause: 0, scope: AttritionScope::PerMachine, ..Attrition::default() };
+    let report = check(1, |test| {
+        let _servers = test.node("process", 4, idle).location(|number| [0, number / 2, 0]);
+        test.client("user", |context| async move {
+            let zones: Vec<_> = context.servers().map(|peer| peer.locality.unwrap().zone).collect();
+            assert_eq!(zones, [0, 0, 1, 1]);
+            context.sleep(Duration::from_secs(60)).await;
+            Ok(())
+        });
+        test.chaos(Chaos::none().attrition(attrition.clone()).for_secs(60));
+    });
+    let crashes = report.acted(FaultFamily::Crash);
+    assert!(crashes >= 2 && crashes.is_multiple_of(2), "{crashes}");
+}
+
+#[test]
+fn servers_are_killed_by_plan_and_know_how_they_went_down() {
+    let report = check(1, |test| {
+        let servers = test.node("process", 2, |context| {
+            context
+                .state()
+                .publish(format!("{} boot {}", context.name(), context.boot()), context.last_down());
+            idle(context)
+        });
+        let _servers = servers.tag("role", &["a", "b"]);
+        test.inject("plan", |context| async move {
+            let second = Duration::from_secs(1);
+            context.sleep(second).await;
+            context.reboot("process-0", Down::Crash, second).await;
+            context.reboot("process-1", Down::Graceful, second).await;
+            assert_eq!(context.tagged("role", "b").collect::<Vec<_>>(), ["process-1"]);
+            context.sleep(second).await;
+            context.kill("process-1", Down::CrashAndWipe).await;
+            assert_eq!(context.dead_count(), 1);
+            context.boot("process-1");
+            let isolated = context.isolate("process-0");
+            assert_eq!(side(&context), set(["process-0"]));
+            context.heal(isolated);
+            assert_eq!(side(&context), set([]));
+            context.pause("process-0");
+            context.sleep(second).await;
+            context.resume("process-0");
+            Ok(())
+        });
+        test.client("user", |context| async move {
+            context.sleep(Duration::from_secs(10)).await;
+            let how = |key: &str| context.state().get::<Option<Down>>(key);
+            assert_eq!(how("process-0 boot 0"), Some(None));
+            assert_eq!(how("process-0 boot 1"), Some(Some(Down::Crash)));
+            assert_eq!(how("process-1 boot 1"), Some(Some(Down::Graceful)));
+            assert_eq!(how("process-1 boot 2"), Some(Some(Down::CrashAndWipe)));
+            Ok(())
+        });
+    });
+    assert_eq!([FaultFamily::Crash, FaultFamily::GracefulReboot].map(|it| report.acted(it)), [1, 1]);
 }
 
 #[test]
@@ -182,35 +212,6 @@ fn attrition_by_tag_leaves_others_alone() {
     assert_eq!(rebooted(each, Some(("disk", "new"))), set(["server-1", "server-3"]));
     assert_eq!(rebooted(each, Some(("disk", "none"))), set([]));
     assert_eq!(rebooted(each, None).len(), 4);
-}
-
-#[test]
-fn disks_are_drawn_for_each_run_of_a_random_configuration() {
-    let report = |builder: SimulationBuilder| {
-        builder.ignore_environment().set_iterations(40).run_report(|context: SimContext| async move {
-            let options = OpenOptions::read_write().create();
-            for number in 0..40 {
-                let Ok(file) = context.storage().open("file".as_ref(), options).await else {
-                    continue;
-                };
-                let _failed = file.write_all_at(vec![number; 4096], 0).await;
-                let _failed = file.sync_data().await;
-                let _failed = file.read_exact_at(vec![0; 4096], 0).await;
-                context.sleep(500 * MS).await;
-            }
-        })
-    };
-    let of_disks = |report: &samestep_sim::SimulationReport| {
-        let disks =
-            [FaultFamily::ReadError, FaultFamily::WriteError, FaultFamily::SyncFailure, FaultFamily::NoSpace];
-        disks.into_iter().filter(|family| report.faults.contains_key(family)).count()
-    };
-    let random = report(SimulationBuilder::new().use_random_config());
-    assert!(of_disks(&random) >= 3, "{random}");
-    assert_eq!(of_disks(&report(SimulationBuilder::new())), 0);
-    // A disk configuration that the test sets is not replaced by a random one.
-    let configured = SimulationBuilder::new().use_random_config().storage(StorageConfiguration::default());
-    assert_eq!(of_disks(&report(configured)), 0);
 }
 
 /// Wall clocks jump only while faults act.

@@ -32,3 +32,8 @@ mod supervision;
 mod timeline;
 mod unseen_failures;
 mod world;
+
+/// The handle through which samestep-guest talks to the simulator.
+fn simulator() -> std::rc::Rc<dyn samestep_provider_traits::simulator::Simulator> {
+    samestep_provider_traits::simulator::current().expect("the caller must be a task of a world")
+}

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::future::{Future, pending};
 use std::time::Duration;
 
-use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider, TimeProvider};
+use samestep_provider_traits::{File, OpenOptions, StorageProvider, TimeProvider};
 use samestep_sim::{
     Chaos, Check, Down, FaultContext, Partition, SimContext, StorageConfiguration, Test, buggify,
 };
@@ -163,7 +163,7 @@ fn a_crash_is_hidden_neither_by_minor_faults_nor_by_many_pauses() {
 #[test]
 fn the_last_output_survives_repeated_lines_and_long_json() {
     let server = |node: SimContext| async move {
-        let print = |line: &str| node.providers().print_line(line);
+        let print = |line: &str| crate::simulator().print_line(line);
         print(&format!(
             r#"{{"a":"{}","error":"no such file","level":"warn","msg":"no wal"}}"#,
             "x".repeat(999)

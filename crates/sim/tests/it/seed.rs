@@ -82,7 +82,7 @@ fn a_time_provider_sleeps_in_simulated_time() {
         time.now()
     });
     assert_eq!(world.block_on(&mut task), Some(Ok(MS * 100)));
-    assert_eq!((world.current_time(), world.timer()), (MS * 100, MS * 100));
+    assert_eq!((world.now(), world.timer()), (MS * 100, MS * 100));
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn a_weak_handle_does_not_keep_its_world() {
     weak.schedule_event(Event::Shutdown, MS).unwrap();
     weak.upgrade().unwrap().run_until_empty();
     assert!(task.is_finished());
-    assert_eq!((weak.now().unwrap(), weak.current_time().unwrap()), (MS * 7, MS * 7));
+    assert_eq!(weak.now().unwrap(), MS * 7);
     drop(world);
     assert!(matches!(weak.upgrade(), Err(SimulationError::SimulationShutdown)));
     assert!(matches!(weak.sleep(MS), Err(SimulationError::SimulationShutdown)));

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use samestep_emission::{LineVersion, Numbering, TranscriptWriter};
 use samestep_provider_traits::TaskProvider;
-use samestep_sim::{Chaos, FaultFamily, SimContext, Test, current_sim_seed};
+use samestep_sim::{Chaos, FaultFamily, SimContext, Test, get_current_sim_seed};
 
 use super::Result;
 use super::client::{self, ClientOptions, Duplicates, Progress};
@@ -133,7 +133,7 @@ pub fn define_members(
             installed: oracle.installed(),
             lines: lines.borrow().digest(),
         };
-        runs.lock().unwrap_or_else(PoisonError::into_inner).insert(current_sim_seed(), run);
+        runs.lock().unwrap_or_else(PoisonError::into_inner).insert(get_current_sim_seed(), run);
         Ok(())
     });
     progress

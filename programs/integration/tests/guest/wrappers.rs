@@ -1,10 +1,10 @@
 //! No implementation of `Providers` loses a verdict.
 
 use std::sync::Mutex;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use samestep_memory_providers::MemoryWorld;
-use samestep_provider_traits::{Host, Providers};
+use samestep_provider_traits::Providers;
 use samestep_sim::{CheckReport, SimProviders, assert_always};
 use samestep_test_support::require;
 
@@ -46,11 +46,7 @@ macro_rules! wrapper {
 
 wrapper!(Plain {});
 wrapper!(Deaf {
-    fn start_program(&self) -> Host {
-        Host::new(SystemTime::UNIX_EPOCH)
-    }
     fn fail(&self, _: &str, _: &str) {}
-    fn apply_check(&self, _: &[u8]) {}
 });
 
 fn false_check() {

@@ -10,8 +10,9 @@ fn encodings_and_line_breaks_give_the_same_result() {
         |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
     ];
     let text = with_keys("environment:\n  A: |\n    \u{e9}\n    $A$B");
-    for encode in encodings {
-        for (mark, newline, end) in [("", "\n", ""), ("\u{feff}", "\r\n", "\r\n"), ("", "\r", "\r")] {
+    let forms = [(encodings[0], "")].into_iter().chain(encodings.map(|encode| (encode, "\u{feff}")));
+    for (encode, mark) in forms {
+        for (newline, end) in [("\n", ""), ("\r\n", "\r\n"), ("\r", "\r")] {
             let save = |text: &str| encode(&format!("{mark}{}{end}", text.trim_end().replace('\n', newline)));
             let file =
                 load(&[("c.yaml", save(&text)), (".env", save("A='1\n2'\nB=\u{1f980}"))], &[]).unwrap();
@@ -19,6 +20,10 @@ fn encodings_and_line_breaks_give_the_same_result() {
         }
     }
     assert_refused(load(&[("c.yaml", b"a: 1\nb: \xe9\n")], &[]), "c.yaml:2: ", "UTF-8");
+    let utf32 = "\u{feff}a: 1".chars().flat_map(|it| u32::from(it).to_le_bytes()).collect();
+    for bytes in [encodings[1]("a: 1"), encodings[2]("a: 1"), utf32] {
+        assert_refused(load(&[("c.yaml", bytes)], &[]), "c.yaml:1: ", "UTF-8");
+    }
 }
 
 #[test]

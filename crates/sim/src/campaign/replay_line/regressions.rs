@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use crate::campaign::replay_line::saved::{Saved, without_comment};
-use crate::campaign::replay_line::{Replay, ReplayParseError};
+use crate::campaign::replay_line::{Replay, ReplayParseError, text};
 use crate::report::replace::replace_file;
 
 /// A regression file could not be used.
@@ -18,6 +18,9 @@ pub(crate) enum RegressionsError {
     /// The file could not be read or written.
     #[error("the regression file could not be read or written: check its path and permissions")]
     Io(#[from] io::Error),
+    /// The file is neither UTF-8, nor UTF-16 with a byte-order mark.
+    #[error("the regression file is not valid text: save it as UTF-8")]
+    NoText,
     /// A line is not a replay line.
     #[error("line {line} of the regression file is not a replay line: correct or remove it")]
     Line {
@@ -89,27 +92,16 @@ fn exclude_others(path: &Path) -> io::Result<impl Sized> {
 }
 
 /// The text of the file, or `None` if there is no file. Its lines end with LF or CRLF.
-fn read_text(path: &Path) -> io::Result<Option<String>> {
-    let bytes = match fs::read(path) {
+fn read_text(path: &Path) -> Result<Option<String>, RegressionsError> {
+    let text = match text::read_text(path) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
             return Ok(None);
         }
-        bytes => bytes?,
-    };
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks();
-        let units = pairs.iter().map(|pair| unit(*pair)).chain(rest.iter().map(|_| 0xfffd));
-        String::from_utf16_lossy(&units.collect::<Vec<_>>())
-    };
-    // A file without a byte-order mark begins with an ASCII character. A byte of another encoding is harmless in a
-    // comment, and makes any other line invalid.
-    let text = match bytes[..] {
-        [0xff, 0xfe, ..] | [1..=127, 0, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=127, ..] => utf16(u16::from_be_bytes),
-        _ => String::from_utf8_lossy(&bytes).into_owned(),
+        Err(error) if error.kind() == ErrorKind::InvalidData => return Err(RegressionsError::NoText),
+        text => text?,
     };
     // Any other line break would hide the next run in a comment.
-    let lines = text.trim_start_matches('\u{feff}').split("\r\n");
+    let lines = text.split("\r\n");
     let lines: Vec<_> =
         lines.map(|line| line.replace(['\r', '\u{85}', '\u{2028}', '\u{2029}'], "\n")).collect();
     Ok(Some(lines.join("\r\n")))
@@ -154,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn every_ordinary_form_of_text_is_read_and_extended() {
+    fn each_form_of_text_is_extended_and_other_bytes_are_refused() {
         let text = "# caf\u{e9}\n7 # lost\n8\n";
         let marked = format!("\u{feff}{text}");
         let utf16 =
@@ -164,11 +156,8 @@ mod tests {
             text.replace('\n', "\r\n").into_bytes(),
             text.replace('\n', "\r").into_bytes(),
             "\u{a0}7\t\n\n\u{feff}8\u{200b}".into(),
-            b"# caf\xe9\n7\n8".to_vec(),
             utf16(&marked, u16::to_le_bytes),
             utf16(&marked, u16::to_be_bytes),
-            utf16(text, u16::to_le_bytes),
-            utf16(text, u16::to_be_bytes),
         ];
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("edited.txt");
@@ -176,6 +165,19 @@ mod tests {
             std::fs::write(&path, &form).unwrap();
             add(&path, &saved(&Replay::of_seed(9), "a\rb\u{2028}c")).unwrap();
             assert_eq!(read(&path).unwrap(), [7, 8, 9].map(Replay::of_seed), "{form:?}");
+        }
+        let utf32 = |unit: fn(u32) -> [u8; 4]| marked.chars().flat_map(|it| unit(it.into())).collect();
+        for form in [
+            b"# caf\xe9\n7\n8".to_vec(),
+            utf16("7\n", u16::to_le_bytes),
+            utf16("# 7\n", u16::to_be_bytes),
+            utf32(u32::to_le_bytes),
+            utf32(u32::to_be_bytes),
+        ] {
+            std::fs::write(&path, &form).unwrap();
+            let error = add(&path, &saved(&Replay::of_seed(9), "lost"));
+            assert!(matches!(error, Err(RegressionsError::NoText)), "{form:?}");
+            assert_eq!(std::fs::read(&path).unwrap(), form);
         }
     }
 

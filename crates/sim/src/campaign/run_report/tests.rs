@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use samestep_provider_traits::{OpenOptions, Providers, StorageProvider};
+use samestep_provider_traits::{OpenOptions, StorageProvider, simulator};
 
 use super::{EVENTS_KEPT_MAX, run_single, run_text};
 use crate::campaign::FailedRun;
@@ -35,7 +35,7 @@ fn define(test: &mut Test, sleeps: u32, has_executable: bool) {
     });
     test.client("client", move |node| async move {
         if has_executable {
-            node.providers().note_input("server", 1);
+            simulator::current().unwrap().note_input("server", 1);
         }
         for _ in 0..sleeps {
             node.sleep(Duration::from_secs(2) / sleeps).await;

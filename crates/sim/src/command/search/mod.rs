@@ -119,6 +119,8 @@ pub struct ExplainedRun {
     pub failure: Option<String>,
     /// Whether that only says why the run has no verdict.
     pub is_abandoned: bool,
+    /// Whether an older release wrote the line of this replay.
+    pub is_of_older_line: bool,
     /// The replay line.
     pub line: String,
     /// Its line for a regression file, with the facts of the run.

@@ -101,6 +101,7 @@ fn explain(
     let mut run = ExplainedRun {
         text: if is_checked { format!("{warnings}{result}") } else { with_story(explanation.brief()) },
         is_abandoned: outcome.abandoned().is_some(),
+        is_of_older_line: outcome.is_of_older_line(),
         saved: saved_line(&saved.replay, outcome),
         ..ExplainedRun::new(outcome.failure(), format!("{}{}", saved.replay, saved.inputs))
     };

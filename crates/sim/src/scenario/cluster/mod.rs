@@ -112,7 +112,7 @@ struct Shared {
     /// Signals that faults are healed.
     healed: Shutdown,
     healed_at: Cell<Option<Duration>>,
-    /// Whether the run gives verdicts on servers. Old replay lines and the builder of `compat` get none.
+    /// Whether the run gives verdicts on servers. The builder of `compat` gets none.
     judges_servers: bool,
     stage: Cell<Stage>,
 }

@@ -25,7 +25,7 @@ fn buggify_acts_between_init_and_reset() {
 /// A site is active in a quarter of 800 runs. An active site fires in a quarter of its calls.
 #[test]
 fn in_a_simulation_a_quarter_of_sites_fires_in_a_quarter_of_calls() {
-    let report = quiet().set_iterations(800).run(|_| async {
+    let report = quiet().run_count(IterationControl::FixedCount(800)).run(|_| async {
         for _ in 0..10 {
             let _ = buggify!("names quarter");
             let _ = buggify_with_prob!(1.0, "names always");

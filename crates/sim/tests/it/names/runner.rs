@@ -13,9 +13,10 @@ fn quiet() -> SimulationBuilder {
 
 #[test]
 fn metrics_report_simulated_time_wall_time_and_events_per_run() {
-    let report: SimulationReport = quiet().set_iterations(3).run_report(|context: SimContext| async move {
-        context.sleep(Duration::from_secs(60)).await;
-    });
+    let report: SimulationReport =
+        quiet().run_count(IterationControl::FixedCount(3)).run_report(|context: SimContext| async move {
+            context.sleep(Duration::from_secs(60)).await;
+        });
     assert_eq!((report.iterations, report.successful_runs + report.failed_runs), (3, 3));
     let each: Vec<SimulationMetrics> = report.individual_metrics.iter().flatten().copied().collect();
     assert_eq!(each.len(), 3);

@@ -58,19 +58,6 @@ fn the_defaults_match_moonpool_sim() {
 }
 
 #[test]
-fn a_seed_has_one_random_configuration() {
-    let drawn = |seed| {
-        set_sim_seed(seed);
-        NetworkConfiguration::random_for_seed()
-    };
-    assert_eq!(drawn(1), drawn(1));
-    assert_ne!(drawn(1), drawn(2));
-    set_sim_seed(3);
-    let chaos = ChaosConfiguration::random_for_seed();
-    assert_ne!(chaos, ChaosConfiguration::default());
-}
-
-#[test]
 fn durations_are_sampled_evenly() {
     set_sim_seed(4);
     let range = micros(100, 300);

@@ -4,7 +4,7 @@ use std::future::pending;
 use std::io::ErrorKind::{self, ConnectionReset, TimedOut};
 use std::time::Duration;
 
-use samestep_provider_traits::{NetworkProvider, Providers, TcpListener, TcpStream, UdpSocket};
+use samestep_provider_traits::{NetworkProvider, TcpListener, TcpStream, UdpSocket};
 use samestep_sim::{
     ChaosConfiguration, Down, NetworkConfiguration, NetworkFaults, NetworkLimits, NodeId, Partition,
     SimTcpStream, SimWorld, WorldConfig,
@@ -128,9 +128,9 @@ fn the_loopback_of_a_program_has_no_faults_and_a_long_backlog() {
     let limits = NetworkLimits { backlog: 1, ..NetworkLimits::default() };
     let (world, nodes) = world_of(config.network_faults(faults).network_limits(limits), 1);
     let providers = world.providers(nodes[0]);
-    let host = providers.start_program();
-    assert_eq!((host.name.as_str(), host.address), ("node-0", Some(address(0, 80).ip())));
     on(&world, nodes[0], async move {
+        let host = crate::simulator().start_program();
+        assert_eq!((host.name.as_str(), host.address), ("node-0", Some(address(0, 80).ip())));
         let network = providers.network();
         let (listener, socket) =
             (network.bind_to("0.0.0.0:80").await?, network.bind_udp(address(0, 53)).await?);

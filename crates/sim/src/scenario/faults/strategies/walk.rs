@@ -64,7 +64,7 @@ impl PlannedOutage {
         FIRST_VARIANT + 100 * u64::from(self.is_long) + 10 * self.scope as u64 + way
     }
 
-    /// `None` for the variants of release 0.1.1, which count the runs of a cluster.
+    /// `None` for the low variants, which count the runs of a cluster.
     pub(crate) fn of_variant(variant: u64) -> Option<Self> {
         let digits = variant.checked_sub(FIRST_VARIANT)?;
         let scopes = [Scope::Leader, Scope::All, Scope::Follower, Scope::TargetOrLeader];
