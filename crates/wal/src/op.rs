@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use crate::id::SegmentId;
 
-/// One disk operation on the directory of a log. The state machines in [`sans_io`](crate::sans_io) return it, and a
-/// driver performs it and passes it back with the outcome. An operation owns its buffer.
+/// One disk operation on the directory of a log. The log passes it to its [`Disk`](crate::Disk), which performs it
+/// and returns the outcome. An operation owns its buffer.
 ///
 /// The outcome is an [`io::Result`] of a number. The number matters only if the variant documents it. All offsets and
 /// lengths are in bytes.

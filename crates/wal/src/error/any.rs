@@ -58,10 +58,12 @@ pub enum Error {
     /// A segment is corrupt.
     #[error(transparent)]
     Corrupt(#[from] Damage),
-    /// A call of the sans-I/O core failed.
+    /// A call of the core failed. Only the tests of this crate get it.
+    #[doc(hidden)]
     #[error(transparent)]
     Failure(#[from] Failure),
-    /// The sans-I/O core did not stage a record.
+    /// The core did not stage a record. Only the tests of this crate get it.
+    #[doc(hidden)]
     #[error(transparent)]
     Stage(#[from] StageError),
 }

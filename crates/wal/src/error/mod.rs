@@ -78,7 +78,7 @@ pub enum OpenError {
     Disk(#[source] DiskError),
 }
 
-/// Why a call of [`Log`](crate::sans_io::Log) failed.
+/// Why a call of the core failed.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Failure {
