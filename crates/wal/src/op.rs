@@ -18,7 +18,8 @@ use crate::id::SegmentId;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Op {
-    /// Create the log's directory and all its parents. Succeeds if the directory exists already.
+    /// Create the log's directory with mode 700, and its missing parents with the default mode. If the directory exists,
+    /// succeed and keep its mode.
     CreateDir,
     /// Make the name of the log's directory durable, by a sync of its parent.
     SyncParent,

@@ -347,6 +347,13 @@ async fn folders_are_made_and_listed_in_order<P: Providers>(world: P) {
     ]
     .map(|(name, kind)| DirEntry { name: name.into(), kind });
     assert_eq!(storage.list(Path::new("a")).await.unwrap(), expected);
+    let create =
+        |path: &str| storage.create_entry(Path::new(path), crate::NewEntry::Directory { mode: 0o700 });
+    create("a/b/private").await.unwrap();
+    let mode = storage.metadata(Path::new("a/b/private")).await.unwrap().mode;
+    assert!(mode.is_none_or(|mode| mode & 0o777 == 0o700), "a new directory must get its mode, not {mode:?}");
+    assert_eq!(create("a/b").await.unwrap_err().kind(), ErrorKind::AlreadyExists);
+    assert_eq!(create("x/y").await.unwrap_err().kind(), ErrorKind::NotFound);
     let root = storage.list(Path::new("")).await.unwrap();
     assert_eq!(root, [DirEntry { name: "a".into(), kind: FileKind::Directory }]);
     assert_eq!(storage.metadata(Path::new("a/b")).await.unwrap().kind, FileKind::Directory);

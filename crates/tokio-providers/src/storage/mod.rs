@@ -13,7 +13,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use rustix::fs::OFlags;
-use samestep_provider_traits::{DirEntry, Metadata, OpenOptions, Space, StorageProvider, relative_path};
+use samestep_provider_traits::{
+    DirEntry, Metadata, NewEntry, OpenOptions, Space, StorageProvider, relative_path,
+};
 
 use backend::Disk;
 pub use file::TokioFile;
@@ -70,6 +72,17 @@ impl StorageProvider for TokioStorageProvider {
 
     fn create_dir_all(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         self.at(path, Root::create_dir_all)
+    }
+
+    /// Creates a directory with its mode, minus the umask. Other entries are unsupported.
+    fn create_entry(&self, path: &Path, entry: NewEntry) -> impl Future<Output = io::Result<()>> + use<> {
+        self.at(path, move |root, path| {
+            let NewEntry::Directory { mode } = entry else {
+                let message = "create_entry: this storage provider creates only directories";
+                return Err(io::Error::new(io::ErrorKind::Unsupported, message));
+            };
+            root.create_dir(path, mode)
+        })
     }
 
     fn rename(&self, from: &Path, to: &Path) -> impl Future<Output = io::Result<()>> + use<> {

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
-use rustix::fs::{AtFlags, Dir, Mode, OFlags, Stat};
+use rustix::fs::{AtFlags, Dir, Mode, OFlags, RawMode, Stat};
 use rustix::io::retry_on_intr;
 use samestep_provider_traits::{DirEntry, FileKind, Metadata};
 
@@ -67,6 +67,17 @@ impl Root {
             }
         }
         Ok(())
+    }
+
+    /// Creates one directory with the permissions `mode`, minus the umask.
+    pub(super) fn create_dir(&self, path: &Path, mode: u32) -> io::Result<()> {
+        #[allow(
+            clippy::cast_possible_truncation,
+            reason = "on macOS the type has 16 bits, and a mode has 12"
+        )]
+        let mode = Mode::from_raw_mode((mode & 0o7777) as RawMode);
+        let dir = self.dir()?;
+        Ok(retry_on_intr(|| rustix::fs::mkdirat(dir, named(path), mode))?)
     }
 
     pub(super) fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

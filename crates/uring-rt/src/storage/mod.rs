@@ -26,7 +26,8 @@ use std::task::{Context, Poll};
 use rustix::fs::{AtFlags, Dir, FlockOperation, Mode, OFlags};
 use rustix::process::{Pid, getpid};
 use samestep_provider_traits::{
-    Access, Creation, DirEntry, FileKind, Metadata, OpenOptions, Space, StorageProvider, relative_path,
+    Access, Creation, DirEntry, FileKind, Metadata, NewEntry, OpenOptions, Space, StorageProvider,
+    relative_path,
 };
 
 pub use file::UringFile;
@@ -292,6 +293,19 @@ impl StorageProvider for UringStorage {
                 }
             }
             Ok(())
+        }
+    }
+
+    /// Creates a directory with its mode, minus the umask. Other entries are unsupported.
+    fn create_entry(&self, path: &Path, entry: NewEntry) -> impl Future<Output = io::Result<()>> + use<> {
+        let (storage, path) = (self.clone(), c_path(path));
+        async move {
+            let NewEntry::Directory { mode } = entry else {
+                let message = "create_entry: this storage provider creates only directories";
+                return charge_error(Err(io::Error::new(ErrorKind::Unsupported, message))).await;
+            };
+            let path = charge_error(path).await?;
+            storage.operate(Submission::mk_dir_at(&storage.root, path, mode & 0o7777)).await.map(drop)
         }
     }
 

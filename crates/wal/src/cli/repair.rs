@@ -21,6 +21,7 @@ use crate::blocking::Wal;
 use crate::blocking::read_only::Source;
 use crate::cli::privacy::Privacy;
 use crate::disk::Disk;
+use crate::disk::directory::{create_private, create_private_with_parents};
 use crate::disk::read_only::ReadOnlyDisk;
 use crate::disk::std_fs::StdDisk;
 use crate::format::{BLOCK_BYTES, Meta};
@@ -196,10 +197,10 @@ fn apply(dir: &Path, lock: StdDisk, plan: &Plan, found: &Found) -> Result<PathBu
 /// Copies `wal.meta` and all files of `segments`.
 fn copy_to_quarantine(dir: &Path, segments: impl RangeBounds<SegmentId>) -> Result<PathBuf, Failed> {
     let root = dir.join(QUARANTINE);
-    fs::create_dir_all(&root)?;
+    create_private_with_parents(&root)?;
     let number = (1..u32::MAX).find(|number| !root.join(number.to_string()).exists()).unwrap_or(u32::MAX);
     let quarantine = root.join(number.to_string());
-    fs::create_dir(&quarantine)?;
+    create_private(&quarantine)?;
     let privacy = Privacy::of_log(dir)?;
     privacy.apply(&quarantine)?;
     for (name, _) in files_of(dir, &segments)? {

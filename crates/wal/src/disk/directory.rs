@@ -1,9 +1,10 @@
 //! A directory that is held by its descriptor. It stays the same directory even if its path is renamed or the process
 //! changes its working directory.
 
-use std::fs::{File, TryLockError};
+use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -148,6 +149,24 @@ impl Drop for DirectoryLock {
     }
 }
 
+/// Creates a directory that only its owner may use. Fails if it exists.
+pub(crate) fn create_private(path: &Path) -> io::Result<()> {
+    DirBuilder::new().mode(PRIVATE_MODE).create(path)
+}
+
+/// Like [`create_private`], but creates missing parents with the default mode. An existing directory keeps its mode.
+pub(crate) fn create_private_with_parents(path: &Path) -> io::Result<()> {
+    // `mkdir` refuses a path that ends with "/.".
+    let path: PathBuf = path.components().collect();
+    if let Some(parent) = path.parent() {
+        fs::create_dir_all(parent)?;
+    }
+    match create_private(&path) {
+        Err(_) if path.as_os_str().is_empty() || path.is_dir() => Ok(()),
+        outcome => outcome,
+    }
+}
+
 /// Whether a process has the log in `dir` open.
 ///
 /// Returns `false` if `dir` does not exist. Nothing on the disk changes.
@@ -221,6 +240,9 @@ impl LazyDirectory {
         self.directory.as_ref().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 }
+
+/// The mode of a new directory for records.
+pub(super) const PRIVATE_MODE: u32 = 0o700;
 
 #[cfg(test)]
 mod tests {

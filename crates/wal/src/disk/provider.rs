@@ -6,8 +6,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::task::Poll;
 
-use samestep_provider_traits::{File, IoBufMut, OpenOptions, StorageProvider};
+use samestep_provider_traits::{File, IoBufMut, NewEntry, OpenOptions, StorageProvider};
 
+use crate::disk::directory::PRIVATE_MODE;
 use crate::disk::links::LinkCheck;
 use crate::disk::owner::OwnerProcess;
 use crate::error::Failure;
@@ -131,7 +132,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
             Op::Lock | Op::SyncParent | Op::SyncDir | Op::SyncData { .. } if self.is_read_only => Ok(0),
             Op::CreateDir => {
                 self.may_create = true;
-                self.storage.create_dir_all(&self.dir).await.map(|()| 0)
+                self.create_dir().await.map(|()| 0)
             }
             Op::SyncParent => {
                 // Any parent directory may have been created together with this one.
@@ -197,6 +198,20 @@ impl<S: StorageProvider> ProviderDisk<S> {
             Op::ReadAt { .. } | Op::WriteAt { .. } | Op::List { .. } => {
                 panic!("`perform` must handle operations with a buffer")
             }
+        }
+    }
+
+    /// Creates the directory for its owner only, and missing parents with the default mode.
+    async fn create_dir(&self) -> io::Result<()> {
+        let create = || self.storage.create_entry(&self.dir, NewEntry::Directory { mode: PRIVATE_MODE });
+        let mut created = create().await;
+        if created.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+            self.storage.create_dir_all(self.dir.parent().unwrap_or(&self.dir)).await?;
+            created = create().await;
+        }
+        match created {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+            created => created,
         }
     }
 

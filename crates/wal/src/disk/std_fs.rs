@@ -1,7 +1,7 @@
 //! The driver for the file system. It uses positional reads and writes, advisory locks, and real syncs.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Component, PathBuf};
@@ -9,7 +9,7 @@ use std::path::{Component, PathBuf};
 use bytes::Bytes;
 
 use crate::disk::Disk;
-use crate::disk::directory::{DirectoryLock, LazyDirectory};
+use crate::disk::directory::{DirectoryLock, LazyDirectory, create_private_with_parents};
 use crate::disk::links::NameCheck;
 use crate::disk::mmap::Maps;
 use crate::format::{BLOCK_BYTES, HeaderRead, SegmentHeader};
@@ -83,7 +83,7 @@ impl StdDisk {
         let dir = self.directory.path();
         let missing = dir.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists());
         let created = missing.count();
-        fs::create_dir_all(dir)?;
+        create_private_with_parents(dir)?;
         self.created = created;
         self.may_create = true;
         self.directory.get()?;

@@ -112,3 +112,36 @@ fn options_out_of_range_are_refused() {
         assert_eq!(error.to_string(), format!("option {expected}"));
     }
 }
+
+/// Its parents and an existing directory are not changed.
+#[test]
+fn the_last_directory_of_a_new_log_is_private() {
+    use std::fs::Permissions;
+    use std::os::unix::fs::PermissionsExt;
+
+    let root = tempfile::tempdir().unwrap();
+    let mode = |dir| fs::metadata(root.path().join(dir)).unwrap().permissions().mode() & 0o777;
+    fs::create_dir(root.path().join("old")).unwrap();
+    let default = mode("old");
+    fs::set_permissions(root.path().join("old"), Permissions::from_mode(0o751)).unwrap();
+    for dir in ["old", "new", "a/b/slash/", "dot/."] {
+        Wal::open(root.path().join(dir), small()).unwrap();
+    }
+    assert_eq!(["new", "a/b/slash", "dot"].map(mode), [0o700; 3]);
+    assert_eq!(["old", "a", "a/b"].map(mode), [0o751, default, default]);
+}
+
+#[test]
+fn the_last_directory_of_a_new_log_of_a_provider_is_private() {
+    MemoryWorld::new(1).block_on(|world| async move {
+        let storage = world.storage();
+        let mode = async |dir: &str| storage.metadata(dir.as_ref()).await.unwrap().mode.unwrap();
+        storage.create_dir_all("old".as_ref()).await.unwrap();
+        let default = mode("old").await;
+        for dir in ["old", "new", "a/b"] {
+            AsyncWal::open(storage.clone(), dir, small()).await.unwrap();
+        }
+        assert_eq!([mode("new").await, mode("a/b").await], [0o700; 2]);
+        assert_eq!([mode("old").await, mode("a").await], [default; 2]);
+    });
+}

@@ -11,8 +11,8 @@ use std::rc::Rc;
 
 use samestep_memory_providers::MemoryWorld;
 use samestep_provider_traits::{
-    Alignment, BufResult, Creation, DirEntry, File, IoBuf, IoBufMut, Metadata, OpenOptions, Providers, Space,
-    StorageProvider,
+    Alignment, BufResult, Creation, DirEntry, File, IoBuf, IoBufMut, Metadata, NewEntry, OpenOptions,
+    Providers, Space, StorageProvider,
 };
 use samestep_wal::{AsyncWal, Error, FileName, Index, NewRecord, Op, Options, SnapshotError, StateRecord};
 
@@ -112,8 +112,12 @@ impl<S: StorageProvider> StorageProvider for Recorder<S> {
     }
 
     fn create_dir_all(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<S> {
+        self.inner.create_dir_all(path)
+    }
+
+    fn create_entry(&self, path: &Path, entry: NewEntry) -> impl Future<Output = io::Result<()>> + use<S> {
         assert_eq!(path, Path::new(DIR));
-        let (done, tape) = (self.inner.create_dir_all(path), self.tape.clone());
+        let (done, tape) = (self.inner.create_entry(path, entry), self.tape.clone());
         async move {
             done.await?;
             tape.push(Op::CreateDir);

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::cli::Failed;
+use crate::disk::directory::create_private;
 use crate::op::FileName;
 
 /// A directory next to the destination, used by this process only. It starts empty: files of a killed export are
@@ -25,7 +26,7 @@ impl Partial {
         path.push(".partial");
         let path = PathBuf::from(path);
         let failed = |source| Failed::Path { path: path.clone(), source };
-        let is_old = match fs::create_dir(&path) {
+        let is_old = match create_private(&path) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => true,
             outcome => outcome.map(|()| false).map_err(failed)?,
         };

@@ -62,6 +62,20 @@ fn copies_of_a_private_segment_are_private() {
     }
 }
 
+#[test]
+fn directories_of_copies_are_private_even_if_the_log_is_not() {
+    let _alone = crate::alone();
+    let (temp, dir) = log(true);
+    fs::set_permissions(&dir, Permissions::from_mode(0o755)).unwrap();
+    assert!(run(&dir, &["export", "log", "copy"]).starts_with("exit 0"));
+    flip(&segment(&dir, 3), 4096 + 48 + 40 + 3);
+    let repair = ["repair", "log", "--loss-budget", "4096", "--accept-damage", "--apply"];
+    assert!(run(&dir, &repair).starts_with("exit 0"));
+    for copy in [temp.path().join("copy"), dir.join("quarantine"), dir.join("quarantine/1")] {
+        assert_eq!(fs::metadata(&copy).unwrap().permissions().mode() & 0o777, 0o700, "{}", copy.display());
+    }
+}
+
 /// The segment may be on a disk that is not mounted. So it is not lost, and `repair` must not drop it.
 #[test]
 fn a_dangling_link_is_not_a_missing_segment() {
