@@ -55,7 +55,7 @@ fn run_lanes_of(profile: Profile, args: &[OsString]) -> Result<ExitCode, Box<dyn
             return Ok(exit_code(built));
         }
         let mut lanes = Command::new(dir.join(binary.name()));
-        lanes.arg0(COMMAND).env(COMMAND_KEY, COMMAND).env(REQUIRE_LOCKED_KEY, "1");
+        lanes.arg0(COMMAND).env(COMMAND_KEY, COMMAND);
         if *binary != Binary::Whole
             && binaries::command(args).is_none()
             && !args.contains(&"--partial".into())
@@ -211,8 +211,6 @@ All other options are the same in every project:";
 const COMMAND: &str = "cargo xtask determinism";
 /// The variable with the command that reports print to reproduce a run.
 const COMMAND_KEY: &str = "SAMESTEP_COMMAND";
-/// The variable that fails a check if a lane of the lock file is gone. A lane may still skip for a capability.
-const REQUIRE_LOCKED_KEY: &str = "SAMESTEP_REQUIRE_LOCKED";
 
 /// Lanes that use threads. `--race=short` runs only these, and `--race` runs them first.
 const THREADED: &[&str] = &[

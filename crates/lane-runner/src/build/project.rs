@@ -112,14 +112,9 @@ impl Project {
     }
 }
 
-/// The text as one word of a shell command. Quotes it if necessary.
+/// The text as one word of a shell command, for a report.
 pub(crate) fn shell_word(text: &OsStr) -> String {
-    let is_plain = |character: char| character.is_ascii_alphanumeric() || "/._-+".contains(character);
-    match text.to_str().filter(|text| !text.contains(char::is_control)) {
-        Some(text) if !text.is_empty() && text.chars().all(is_plain) => text.to_owned(),
-        Some(text) => format!("'{}'", text.replace('\'', r"'\''")),
-        None => format!("$'{}'", text.as_encoded_bytes().escape_ascii()),
-    }
+    shlex::try_quote(&text.to_string_lossy()).expect("an argument must have no zero byte").into_owned()
 }
 
 /// The cargo that started this program, or the first one in the path.
@@ -199,7 +194,7 @@ mod tests {
         let project =
             Project { root: "/bob's project".into(), ..choose("/no/such/target/debug/lanes").unwrap() };
         let command = project.command(Path::new("/no/such/target/debug/lanes"), Path::new("/"));
-        assert!(command.contains(r"--manifest-path '/bob'\''s project/Cargo.toml' --package"), "{command}");
+        assert!(command.contains(r#"--manifest-path "/bob's project/Cargo.toml" --package"#), "{command}");
     }
 
     #[test]

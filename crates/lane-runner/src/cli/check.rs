@@ -28,7 +28,7 @@ use crate::plan::capabilities::Capabilities;
 use crate::plan::variation::Variation;
 use crate::record::merge;
 use crate::record::{Coverage, FORMAT, LaneRecord, Machine, Part, Record};
-use crate::report::{Judged, LaneReport, ReportFile, Setting, layout_note};
+use crate::report::{Gap, Judged, LaneReport, ReportFile, Setting, layout_note};
 use crate::run::machine::capabilities;
 use crate::run::process::{Print, Spawner, WorkerCommand};
 use crate::run::{Observer, Plan, drive};
@@ -83,7 +83,7 @@ pub(crate) fn check(suite: &Suite<'_>, args: &RunArgs) -> Result<CheckOutcome, B
         print_notes(&lock_file, args);
         print_long_lanes(suite, &lanes, args)?;
     }
-    let missing_lanes = missing::find(lock_file.lock(), suite, args, required_skips()?);
+    let missing_lanes = missing::find(lock_file.lock(), suite, args);
     let setup = Setup {
         spawner,
         lock_file,
@@ -263,10 +263,7 @@ pub(crate) fn command_with_timeout(timeout: Duration) -> String {
 /// Merges the reports of all shards, with the verdicts of a whole check.
 pub(crate) fn merge(args: &MergeArgs) -> Result<CheckOutcome, Box<dyn Error>> {
     let parts = args.files.iter().map(|path| merge::read(path)).collect::<Result<Vec<_>, _>>()?;
-    let mut record = merge::merge(parts)?;
-    for skips in record.lanes.iter_mut().filter_map(|lane| lane.missing.as_mut()) {
-        *skips = missing::policy(required_skips()?).max(*skips);
-    }
+    let record = merge::merge(parts)?;
     let setting = Setting::new(&record.parts);
     let here = std::env::current_dir()?;
     // `samestep-check` writes into a project only on request.
@@ -296,6 +293,9 @@ fn conclude(judged: &Judged<'_>, files: &[ReportFile]) -> Result<CheckOutcome, B
     }
     if let Some(error) = failed {
         return Err(error.into());
+    }
+    if judged.summary.gap == Some(Gap::NoOutput) {
+        return Err(Gap::NoOutput.into());
     }
     Ok(if judged.summary.has_passed(choice) { CheckOutcome::Passed } else { CheckOutcome::Failed })
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::files::lock_file::workspace_root;
 use crate::report::{Kept, LaneReport, kept_path};
+use crate::run::environment::create_private;
 use crate::verdict::{Finding, Verdict};
 
 /// Keeps the transcripts or the output that belong to a verdict, and returns their paths. If a file cannot be written,
@@ -32,7 +33,8 @@ pub(super) fn keep(dir: &Path, lane: &str, verdict: &Verdict) -> Kept {
     };
     let keep_one = |(variation, what, text): (u32, &str, &str)| {
         let path = kept_path(dir, lane, variation, what);
-        let written = fs::create_dir_all(path.parent().expect("a kept file must be in a directory"));
+        let parent = path.parent().expect("a kept file must be in a directory");
+        let written = create_private(dir).and_then(|()| fs::create_dir_all(parent));
         match written.and_then(|()| fs::write(&path, text)) {
             Ok(()) => Ok(path),
             Err(error) => Err(format!("{}: {error}", path.display())),
@@ -71,7 +73,7 @@ pub(super) fn write_failed(keep: &Path, reports: &[LaneReport], is_whole: bool) 
     if failed != before {
         let text = failed.join("\n") + "\n";
         // If this fails, `--failed` finds no lanes and says so.
-        let _ = fs::create_dir_all(keep).and_then(|()| fs::write(keep.join(FAILED_FILE), text));
+        let _ = create_private(keep).and_then(|()| fs::write(keep.join(FAILED_FILE), text));
     }
 }
 

@@ -16,7 +16,7 @@ use crate::record::LaneRecord;
 /// The position of this binary among those of a check.
 #[derive(Debug, Default, Args)]
 pub(crate) struct SeriesArgs {
-    /// This binary has only some of the lanes in the lock file: do not count the others as skipped
+    /// This binary has only some of the lanes in the lock file: do not fail for the others
     #[arg(long)]
     pub(crate) partial: bool,
     /// Include the results of earlier binaries from this file, and do not run their lanes again

@@ -53,7 +53,8 @@ use crate::run::worker::WORKSPACE_KEY;
 ///
 /// As with any lane, simulated runs vary the date and the host name only after a mismatch.
 ///
-/// The lane fails if no run of the command succeeds, or if a path or a pattern is invalid. It also fails beyond these
+/// The lane fails if no run of the command succeeds, if it writes only files that are not compared and prints nothing,
+/// or if a path or a pattern is invalid. It also fails beyond these
 /// limits: 200,000 files or 1 GiB in the project, 64 MiB on each output stream, 2 GiB in a file that the command
 /// writes. It runs only through [`main`](crate::main) or [`main_with_long`](crate::main_with_long).
 #[derive(Clone, Debug)]
@@ -120,7 +121,7 @@ impl Lane for CommandLane {
         let listing = self.job.scan(&project)?;
         // A node has neither mounts nor Landlock, and its disk protects the original.
         let guard = if is_on_node() { Guard::Watch } else { Guard::strongest(&project.root) };
-        Run {
+        let made = Run {
             job: &self.job,
             project: &project,
             tree: &listing.root,
@@ -131,7 +132,15 @@ impl Lane for CommandLane {
             input: None,
             node: None,
         }
-        .make(transcript)?
-        .result()
+        .make(transcript)?;
+        let misses_all_output = made.misses_all_output;
+        made.result()?;
+        if misses_all_output {
+            return Err(LaneError::failed(
+                "the command prints nothing, and writes only files that are not compared: name its product with \
+                 `CommandLane::output`, or let it print its result",
+            ));
+        }
+        Ok(())
     }
 }

@@ -50,6 +50,8 @@ pub(crate) struct Made {
     /// The first failure of the command, to follow "iteration 3".
     failure: Option<String>,
     pub(crate) written: Written,
+    /// Whether the command has printed nothing, and has written only files that are not compared.
+    pub(crate) misses_all_output: bool,
     /// Whether the command has begun to remove a directory that an overlay shows, which it cannot finish.
     pub(crate) removes_installed: bool,
     /// The streams and files in the transcript, each with its label.
@@ -114,7 +116,15 @@ impl Run<'_> {
             );
         }
         self.transcribe_written(&root, &written, &mut transcriber)?;
-        Ok(Made { failure, written, removes_installed, contents: transcriber.contents })
+        let contents = transcriber.contents;
+        let is_empty =
+            |(_, content): &(String, Content)| matches!(content, Content::Stream(it) if it.is_empty());
+        let misses_all_output = job.compare == Compare::All
+            && outputs.is_empty()
+            && contents.iter().all(is_empty)
+            && written.compared.is_empty()
+            && !written.not_compared.is_empty();
+        Ok(Made { failure, written, misses_all_output, removes_installed, contents })
     }
 
     /// The path of the copy. Tools derive names from the project's directory, so the copy keeps its name.

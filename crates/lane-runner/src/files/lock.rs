@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use samestep_replay_traits::{Digest, Seed, Transcript};
 use serde::{Deserialize, Serialize};
 
-use crate::files::text::{DecodeError, Marker, content, excerpt, marker, words};
+use crate::files::lines::{Marker, content, excerpt, marker, words};
+use crate::files::text::DecodeError;
 
 /// Default name of the lock file.
 pub(crate) const LOCK_FILE_NAME: &str = "determinism.lock";

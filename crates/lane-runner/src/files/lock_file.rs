@@ -5,7 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::files::lock::{LOCK_FILE_NAME, Lock, ParseLockError};
-use crate::files::text::{decode, update};
+use crate::files::text::decode;
+use crate::files::update::update;
 
 /// The lock file of a suite. It may not exist yet.
 #[derive(Debug)]
@@ -170,6 +171,37 @@ mod tests {
             fs::write(nested.join(mark), text).unwrap();
             let file = LockFile::open(None, &nested.join("lanes"), Purpose::Bless).unwrap();
             assert_eq!(file.path(), nested.join("determinism.lock"));
+        }
+    }
+
+    #[test]
+    fn text_is_read_with_each_mark_and_line_ending_and_other_bytes_are_refused() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("other.lock");
+        let expected = lock(&["a/b", "c/d"]);
+        for (mark, ending) in ["", "\u{feff}"].into_iter().flat_map(|it| [(it, "\n"), (it, "\r\n")]) {
+            let text = format!("{mark}# café\n{}", expected.write_into(None).unwrap()).replace('\n', ending);
+            let code_points = || text.chars().map(u32::from);
+            let latin_1 = text.chars().filter_map(|character| u8::try_from(character).ok());
+            let forms: [(Vec<u8>, bool); 6] = [
+                (text.clone().into_bytes(), true),
+                (text.encode_utf16().flat_map(u16::to_le_bytes).collect(), !mark.is_empty()),
+                (text.encode_utf16().flat_map(u16::to_be_bytes).collect(), !mark.is_empty()),
+                (code_points().flat_map(u32::to_le_bytes).collect(), false),
+                (code_points().flat_map(u32::to_be_bytes).collect(), false),
+                (latin_1.collect(), false),
+            ];
+            for (bytes, is_text) in forms {
+                fs::write(&path, &bytes).unwrap();
+                match LockFile::open(Some(&path), root.path(), Purpose::Compare) {
+                    Ok(file) => assert!(is_text && file.lock() == Some(&expected), "{bytes:?}"),
+                    Err(error) => {
+                        let cause = std::error::Error::source(&error).unwrap().to_string();
+                        assert!(!is_text && cause.starts_with("line 1 is not text"), "{cause}: {bytes:?}");
+                        assert!(error.to_string().contains("other.lock"), "{error}");
+                    }
+                }
+            }
         }
     }
 

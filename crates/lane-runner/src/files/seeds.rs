@@ -9,7 +9,9 @@ use std::path::{Path, PathBuf};
 
 use samestep_replay_traits::Seed;
 
-use crate::files::text::{DecodeError, content, decode, excerpt, marker, update, words};
+use crate::files::lines::{content, excerpt, marker, words};
+use crate::files::text::{DecodeError, decode};
+use crate::files::update::update;
 
 /// Default name of the file.
 pub(crate) const SEEDS_FILE_NAME: &str = "determinism.seeds";
@@ -161,7 +163,7 @@ mod tests {
             let units = format!("\u{feff}{text}").encode_utf16().collect::<Vec<_>>();
             units.iter().flat_map(|unit| if swap { unit.to_be_bytes() } else { unit.to_le_bytes() }).collect()
         };
-        let forms: [&[u8]; 10] = [
+        let forms: [&[u8]; 8] = [
             text.as_bytes(),
             b"\xef\xbb\xbfa/b 3\nc/d 4\n",
             b"a/b 3\r\nc/d 4\r\n",
@@ -170,8 +172,6 @@ mod tests {
             "a/b\u{a0}3\n\u{feff}c/d 4\u{200b}".as_bytes(),
             &utf16(false),
             &utf16(true),
-            &utf16(false)[2..],
-            &utf16(true)[2..],
         ];
         for form in forms {
             let (file, _dir) = saved(form).unwrap_or_else(|error| panic!("{error:?} in {form:?}"));
@@ -196,7 +196,10 @@ mod tests {
         }
         let error = saved(b"a/b 3\n# caf\xe9\n").err();
         let Some(SeedsFileError::Parse { source, .. }) = error else { panic!("{error:?}") };
-        assert_eq!(source.to_string(), "line 2 is not UTF-8: save the file in that encoding");
+        assert_eq!(
+            source.to_string(),
+            "line 2 is not text: save the file as UTF-8, or restore an earlier version"
+        );
     }
 
     /// The last line may lack its line break or have a comment, and another run may have saved a seed in the meantime.

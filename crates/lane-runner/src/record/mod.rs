@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::plan::capabilities::Capabilities;
 use crate::plan::shard::Shard;
 use crate::plan::variation::Variation;
-use crate::verdict::{Finding, Locked, MISSING, Skips, Tally, Verdict};
+use crate::verdict::{Finding, Locked, Skips, Tally, Verdict};
 
 /// The results of a check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +72,9 @@ pub(crate) struct Coverage {
     /// The simulated runs, if they agree.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) simulated: Option<String>,
+    /// Whether the command has printed nothing, and has written only files that are not compared.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) misses_all_output: bool,
 }
 
 /// Description of a machine.
@@ -95,7 +98,7 @@ pub(crate) struct LaneRecord {
     #[serde(with = "crate::as_text")]
     pub(crate) seed: Seed,
     pub(crate) locked: Locked,
-    /// If only the lock file has this lane: whether that is allowed. Such a lane has no runs.
+    /// Set if only the lock file has this lane. Such a lane has no runs, and fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) missing: Option<Skips>,
     #[serde(flatten)]
@@ -166,8 +169,7 @@ impl LaneRecord {
     pub(crate) fn judge(&self, skips: Skips) -> Verdict {
         match self.missing {
             None => self.tally.judge(self.seed, self.locked, skips),
-            Some(Skips::Allowed) => Verdict::Skipped { reason: MISSING.to_owned() },
-            Some(Skips::Refused) => Verdict::Failed(Finding::Missing),
+            Some(_) => Verdict::Failed(Finding::Missing),
         }
     }
 }

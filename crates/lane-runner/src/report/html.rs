@@ -47,8 +47,8 @@ fn title(judged: &Judged<'_>) -> String {
         format!("OK: {} lanes passed", summary.passed)
     } else if summary.failed > 0 {
         format!("Not OK: {} of {} lanes failed", summary.failed, judged.lanes.len())
-    } else if summary.has_no_lane {
-        "Not OK: the check has no lane".to_owned()
+    } else if let Some(gap) = summary.gap {
+        format!("Not OK: {gap}")
     } else {
         "Nothing shown: no canary was caught".to_owned()
     }

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use crate::report::junit::{self, Case, Outcome};
-use crate::report::{Judged, LaneReport, NO_LANE, headline};
+use crate::report::{Judged, LaneReport, headline};
 use crate::verdict::Verdict;
 
 /// The file.
 pub(crate) fn render(judged: &Judged<'_>) -> String {
     let mut cases: Vec<Case> = judged.lanes.iter().map(|lane| case(lane, judged)).collect();
-    if judged.summary.has_no_lane {
-        let outcome = Outcome::Error { message: NO_LANE.to_owned() };
+    if let Some(gap) = judged.summary.gap {
+        let outcome = Outcome::Error { message: gap.to_string() };
         cases.push(Case {
             suite: "determinism".to_owned(),
             name: "lanes".to_owned(),

@@ -70,14 +70,23 @@ impl<'a> Judged<'a> {
         for lane in &lanes {
             summary.handle_verdict(&lane.verdict);
         }
+        let mut coverages = record.parts.iter().filter_map(|part| part.coverage.as_ref());
+        if summary.failed == 0 && coverages.any(|coverage| coverage.misses_all_output) {
+            summary.gap = Some(Gap::NoOutput);
+        }
         Self { record, setting, lanes, summary }
     }
 
-    /// Fails the check if it has only canaries and missing lanes. A lane that skips itself counts as a lane.
+    /// Fails the check unless it has run a lane that is no canary.
     pub(crate) fn require_lane(&mut self) {
-        let is_lane =
-            |lane: &LaneRecord| lane.missing.is_none() && lane.tally.expectation() == Expectation::Same;
-        self.summary.has_no_lane = !self.record.lanes.iter().any(is_lane);
+        let has_run = |(lane, report): (&LaneRecord, &LaneReport)| {
+            lane.missing.is_none()
+                && lane.tally.expectation() == Expectation::Same
+                && !matches!(report.verdict, Verdict::Skipped { .. })
+        };
+        if !self.record.lanes.iter().zip(&self.lanes).any(has_run) {
+            self.summary.gap = Some(Gap::NoLane);
+        }
     }
 }
 
@@ -151,8 +160,22 @@ pub(crate) struct Summary {
     pub(crate) skipped: usize,
     pub(crate) caught: usize,
     pub(crate) not_compared: usize,
-    /// See [`Judged::require_lane`].
-    pub(crate) has_no_lane: bool,
+    pub(crate) gap: Option<Gap>,
+}
+
+/// The reason why a check proves nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Gap {
+    #[error(
+        "the check has run no lane except canaries, so it proves nothing: add a lane to the program, or use a machine \
+         that can run one"
+    )]
+    NoLane,
+    #[error(
+        "the command prints nothing, and writes only files that are not compared: name its product with `--output \
+         PATH`, or pass `--compare exit-code`"
+    )]
+    NoOutput,
 }
 
 impl Summary {
@@ -169,14 +192,12 @@ impl Summary {
         }
     }
 
-    /// Whether the check passed: it has a lane, none failed, and a canary was caught.
+    /// Whether the check passed: it has compared something, no lane failed, and a canary was caught.
     pub(crate) fn has_passed(&self, choice: Choice) -> bool {
-        !self.has_no_lane && self.failed == 0 && (self.caught > 0 || choice == Choice::Repeat)
+        self.gap.is_none() && self.failed == 0 && (self.caught > 0 || choice == Choice::Repeat)
     }
 }
 
-const NO_LANE: &str =
-    "the check has no lane except canaries, so it proves nothing: add a lane to the program";
 const WRITES: &str = "writing to a String must not fail";
 
 #[cfg(test)]

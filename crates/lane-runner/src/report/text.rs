@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::files::lock::Entry;
 use crate::plan::variation::differences;
 use crate::record::Choice;
-use crate::report::{Judged, LaneReport, NO_LANE, Setting, Summary, WRITES, cause};
+use crate::report::{Judged, LaneReport, Setting, Summary, WRITES, cause};
 use crate::stdout::escape_controls;
 use crate::verdict::compare::Excerpt;
 use crate::verdict::{Divergence, Finding, Group, LockCheck, MISSING, RunFailure, Verdict};
@@ -161,7 +161,7 @@ impl LaneReport {
 impl Summary {
     /// All counts in one line, then notes about them.
     pub(crate) fn render(&self, choice: Choice, time: Duration) -> String {
-        let Self { passed, failed, skipped, caught, not_compared, has_no_lane } = self;
+        let Self { passed, failed, skipped, caught, not_compared, gap } = self;
         let mut text = format!(
             "{}: {passed} passed, {failed} failed, {skipped} skipped, {caught} canaries \
              caught, in {:.1} s\n",
@@ -171,8 +171,8 @@ impl Summary {
         if *not_compared > 0 {
             writeln!(text, "note: {not_compared} lanes were not compared with the lock file").expect(WRITES);
         }
-        if *has_no_lane {
-            writeln!(text, "error: {NO_LANE}").expect(WRITES);
+        if let Some(gap) = gap {
+            writeln!(text, "error: {gap}").expect(WRITES);
         }
         if *caught == 0 {
             text.push_str("note: no canary was caught, so the check may miss differences\n");

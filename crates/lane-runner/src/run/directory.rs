@@ -2,13 +2,14 @@
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{env, fs, io};
 
 use crate::run::reaper::{Reaper, make_writable};
 
-/// A new directory with a random name. Dropping it removes it. If this process is killed, the reaper does.
+/// A new private directory with a random name. Dropping it removes it. If this process is killed, the reaper does.
 #[derive(Debug)]
 pub(crate) struct RunDirectory {
     path: PathBuf,
@@ -24,6 +25,7 @@ impl RunDirectory {
             tempfile::Builder::new()
                 .prefix(PREFIX)
                 .rand_bytes(RANDOM_BYTES)
+                .permissions(fs::Permissions::from_mode(0o700))
                 .tempdir_in(parent.canonicalize()?)
         };
         let path = create()

@@ -49,10 +49,11 @@ pub(crate) fn apply(
     Ok(())
 }
 
-/// Creates a directory that only this user can enter.
+/// Creates a directory that only this user can enter, unless it exists. New ancestors get the usual mode.
 pub(crate) fn create_private(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::DirBuilderExt as _;
 
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 

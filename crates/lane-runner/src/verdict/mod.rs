@@ -469,13 +469,13 @@ pub(crate) enum Finding {
     SkippedInSome { variation: u32, reason: String, skipped_count: u32, ran_variation: u32 },
     /// All runs were skipped, and skips are not allowed.
     SkipRefused { reason: String },
-    /// Only the lock file has the lane, and that is not allowed.
+    /// Only the lock file has the lane.
     Missing,
     /// There was no run.
     NoRun,
 }
 
-/// The reason for the skip or failure of a lane that only the lock file has.
+/// The reason for the failure of a lane that only the lock file has.
 pub(crate) const MISSING: &str = "it is in the lock file, but is not a lane of this program: restore the lane, \
     remove its line, or pass --partial if another program has it";
 

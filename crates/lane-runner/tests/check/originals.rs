@@ -83,7 +83,7 @@ fn installed_dependencies_are_mounted_unless_the_command_needs_a_copy() {
 fn discarded_write_is_named() {
     let project = Project::after("mkdir target; touch Cargo.toml");
     require!(can_mount(&project));
-    let ran = check(&project, "", "", "touch $P/target/new");
+    let ran = check(&project, "", "", "touch $P/target/new && echo done");
     if ran.code == Some(0) {
         ran.check(0, &["not compared: target, which"]);
     } else {

@@ -71,3 +71,39 @@ fn option_restricts_the_comparison() {
     project.check("--compare files --bless -- touch a").check_refused("would cover only the exit code");
     project.check("--compare exit-code --output a -- touch a").check_refused("compares no `--output`");
 }
+
+#[test]
+fn quiet_command_whose_files_are_all_left_out_is_no_pass() {
+    let project = Project::new();
+    let build = "mkdir __pycache__; echo $TZ >__pycache__/a";
+    for (options, script) in [("", build), ("--bless", build), ("--exclude log", "echo $TZ >log")] {
+        project.check(&format!("{options} -- sh -c '{script}'")).check(2, &["NOT OK", "name its product"]);
+    }
+    project.shell("test ! -e determinism.lock").check(0, &[]);
+    for shard in [1, 2] {
+        let options = format!("--native --iterations 4 --shard {shard}/2 --report ../{shard}.json");
+        project.shell(&format!("samestep-check {options} -- sh -c '{build}'")).check(2, &[]);
+    }
+    project.shell("samestep-check merge ../1.json ../2.json").check(2, &["name its product"]);
+    for (options, rest) in
+        [("--compare exit-code", ":"), ("", "echo 1"), ("", "echo 1 >&2"), ("", "touch page")]
+    {
+        project.check(&format!("{options} -- sh -c '{build}; {rest}'")).check(0, &[]);
+    }
+}
+
+#[test]
+fn output_of_a_command_is_in_private_directories() {
+    let project = Project::new();
+    let script = r#"sh -c 'echo $TZ; ls -ld "${HOME%%/lane_run.*}/$(echo "$HOME" | grep -o "lane_run[^/]*")" | cut -c -10'"#;
+    project.shell(&format!("samestep-check --native --show 0 -- {script}")).check(0, &["drwx------"]);
+    project
+        .shell("umask 022; samestep-check --native --iterations 2 --keep a/b -- printenv TZ || ls -ld a a/b | cut -c -10")
+        .check(0, &["drwxr-xr-x\ndrwx------\n"]);
+}
+
+/// Release 0.1.4 has written this name into lock files.
+#[test]
+fn name_of_a_command_does_not_depend_on_its_printed_form() {
+    Project::new().check(r#"-- echo a:b "it's" '' "$(printf 'a\tb')""#).check(0, &["command/echo-1bec26a7"]);
+}

@@ -154,10 +154,15 @@ pub(super) struct Runs {
 impl Subject {
     /// The options as a user would type them.
     pub(super) fn render(&self) -> String {
+        self.render_with(shell_word)
+    }
+
+    /// The options, with each value in the form of `encode`.
+    pub(super) fn render_with(&self, encode: fn(&std::ffi::OsStr) -> String) -> String {
         let mut words = Vec::new();
         let mut push = |option: &str, value: &std::ffi::OsStr| {
             let separator = if value.as_encoded_bytes().starts_with(b"-") { '=' } else { ' ' };
-            words.push(format!("{option}{separator}{}", shell_word(value)));
+            words.push(format!("{option}{separator}{}", encode(value)));
         };
         let paths =
             [("--output", &self.outputs), ("--exclude", &self.excluded), ("--include", &self.included)];
@@ -175,7 +180,7 @@ impl Subject {
         self.test.iter().for_each(|name| push("--test", name.as_ref()));
         words.extend(self.mask_paths.then(|| "--mask-paths".to_owned()));
         words.extend((!self.words.is_empty()).then(|| "--".to_owned()));
-        words.extend(self.words.iter().map(|word| shell_word(word)));
+        words.extend(self.words.iter().map(|word| encode(word)));
         words.join(" ")
     }
 }

@@ -23,7 +23,7 @@ pub(super) struct Scope<'a> {
 }
 
 /// Adds the files that a run has written to the file `journal`.
-pub(super) fn record(journal: &Path, written: &Written) -> io::Result<()> {
+pub(super) fn record(journal: &Path, written: &Written, misses_all_output: bool) -> io::Result<()> {
     let names = [&written.compared, &written.not_compared].map(|names| {
         shallowest_first(names)
             .into_iter()
@@ -32,7 +32,7 @@ pub(super) fn record(journal: &Path, written: &Written) -> io::Result<()> {
             .collect::<Vec<_>>()
     });
     // Parallel runs share the file, so the line needs a single write.
-    let line = serde_json::to_string(&names)? + "\n";
+    let line = serde_json::to_string(&(names, misses_all_output))? + "\n";
     File::options().append(true).create(true).open(journal)?.write_all(line.as_bytes())
 }
 
@@ -40,12 +40,16 @@ impl Scope<'_> {
     /// The coverage of the runs in `journal`.
     pub(super) fn coverage(&self, journal: &Path, simulation: Option<&Simulation>) -> Coverage {
         let mut written = Written::default();
+        let mut misses_all_output = false;
         for line in fs::read_to_string(journal).unwrap_or_default().lines() {
-            let [compared, not_compared]: [Vec<OsString>; 2] = serde_json::from_str(line).unwrap_or_default();
+            let ([compared, not_compared], misses): ([Vec<OsString>; 2], bool) =
+                serde_json::from_str(line).unwrap_or_default();
+            misses_all_output |= misses;
             written.compared.extend(compared.into_iter().map(PathBuf::from));
             written.not_compared.extend(not_compared.into_iter().map(PathBuf::from));
         }
         Coverage {
+            misses_all_output,
             compared: self.compared(&written),
             not_compared: self.not_compared(&written),
             not_varied: [not_simulated(simulation), self.not_varied(&written)].concat(),

@@ -5,6 +5,7 @@ mod args;
 mod coverage;
 mod input;
 mod inspect;
+mod name;
 mod stage;
 
 use std::collections::BTreeSet;
@@ -16,7 +17,6 @@ use std::process::ExitCode;
 
 use clap::Parser as _;
 use samestep_replay_traits::Lane as _;
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::build::project::shell_word;
 use crate::cli::args::RunArgs;
@@ -24,6 +24,7 @@ use crate::cli::check::{self, CheckOutcome, Setup, TIMEOUT};
 use crate::cli::command::args::{Cli, Runs, Subject, Task};
 use crate::cli::command::coverage::{Scope, list};
 use crate::cli::command::input::Input;
+use crate::cli::command::name::name_of;
 use crate::cli::command::stage::{StageInspector, StagedLane};
 use crate::command::cargo_test::{self, HARNESS_MASKS};
 use crate::command::guard::{self, Guard};
@@ -206,34 +207,6 @@ fn check_program(program: &OsStr) -> Result<(), String> {
     ))
 }
 
-/// A lane name that is equal for equal commands, in any checkout: `command/tar-1a2b3c4d`.
-fn name_of(subject: Subject, project: &Project, input: Option<&[u8]>) -> String {
-    let (group, word) = match &subject.test {
-        Some(test) => ("test", test.to_ascii_lowercase()),
-        None => (
-            "command",
-            subject
-                .words
-                .first()
-                .and_then(|program| Path::new(program).file_name())
-                .unwrap_or_default()
-                .to_string_lossy()
-                .to_ascii_lowercase(),
-        ),
-    };
-    let parts = word
-        .trim_start_matches(|first: char| !first.is_ascii_lowercase())
-        .split(|other: char| !other.is_ascii_alphanumeric());
-    let mut slug = parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join("-");
-    slug.truncate(SLUG_BYTES_MAX);
-    let slug = if slug.is_empty() { "run" } else { &slug };
-    let start = project.start.strip_prefix(&project.root).unwrap_or(&project.start);
-    let typed = Subject { stdin: None, project: None, ..subject }.render();
-    let identity =
-        [typed.as_bytes(), start.as_os_str().as_encoded_bytes(), input.unwrap_or_default()].join(&0);
-    format!("{group}/{slug}-{:08x}", xxh3_64(&identity) >> 32)
-}
-
 /// The start of the commands that reports print.
 fn command_of(args: &RunArgs, name: Option<&str>) -> String {
     let mut words = vec![shell_word(&env::args_os().next().unwrap_or_else(|| "samestep-check".into()))];
@@ -279,4 +252,3 @@ fn note(text: &str) {
 const READ_ONLY_REMEDY: &str = "if the command failed with \"Permission denied\", it may have written to the original or to one of \
     its parent directories. To give it a copy there, allow user namespaces: on Ubuntu, run \
     `sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0`, and start a container with `--privileged`";
-const SLUG_BYTES_MAX: usize = 60;

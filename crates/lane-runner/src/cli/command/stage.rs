@@ -194,7 +194,7 @@ impl Lane for StagedLane {
             let trial = Trial { created, removes_installed: made.removes_installed };
             fs::write(self.path(TRIAL), serde_json::to_vec(&trial)?)?;
         } else {
-            coverage::record(&self.path(JOURNAL), &made.written)?;
+            coverage::record(&self.path(JOURNAL), &made.written, made.misses_all_output && node.is_none())?;
             // Without a sample, a report only lacks some details.
             let _ = samples::keep(&self.path(SAMPLES), transcript.text(), &made.contents, node.is_some());
         }

@@ -6,7 +6,7 @@ mod inodes;
 mod mounts;
 mod providers;
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::time::Duration;
 use std::{env, io};
@@ -15,6 +15,7 @@ use rustix::fs::Mode;
 use samestep_guest::{Program, RunError};
 use samestep_lane_runner::NodeRequest;
 use samestep_memory_providers::MemoryWorld;
+use shlex::bytes::try_join;
 
 use crate::node::mounts::Mounts;
 use crate::node::providers::NodeProviders;
@@ -43,13 +44,12 @@ fn program(request: &NodeRequest, words: &[OsString], mounts: &Mounts) -> io::Re
     // The node applies the command's umask, and the disk must not apply it again.
     let umask = rustix::process::umask(Mode::empty()).bits();
     // A node's first program must be on the host, and has no input. A shell lifts both limits.
-    let mut script = format!("umask {umask:03o}; exec").into_bytes();
-    for word in words {
-        script.extend(quoted(&request.on_node(word)));
-    }
+    let words: Vec<OsString> = words.iter().map(|word| request.on_node(word)).collect();
+    let mut script = format!("umask {umask:03o}; exec ").into_bytes();
+    script.extend(try_join(words.iter().map(|word| word.as_bytes())).map_err(io::Error::other)?);
     if let Some(input) = &request.input {
         script.extend(b" <");
-        script.extend(quoted(&request.on_node(input)));
+        script.extend(try_join([request.on_node(input).as_bytes()]).map_err(io::Error::other)?);
     }
     let program = Program::executable("/bin/sh")
         .arg("-c")
@@ -67,10 +67,4 @@ fn program(request: &NodeRequest, words: &[OsString], mounts: &Mounts) -> io::Re
     let program =
         env::vars_os().fold(program, |program, (key, value)| program.env(key, request.on_node(&value)));
     Ok(mounts.shares().iter().fold(program, Program::share))
-}
-
-/// A space, and a word in the syntax of the shell.
-fn quoted(word: &OsStr) -> Vec<u8> {
-    let parts: Vec<&[u8]> = word.as_bytes().split(|byte| *byte == b'\'').collect();
-    [b" '", &parts.join(&br"'\''"[..])[..], b"'"].concat()
 }
