@@ -11,5 +11,4 @@ pub(crate) mod histogram;
 pub(crate) mod latency_sampling;
 pub(crate) mod preempt_flags;
 pub(crate) mod slots;
-pub(crate) mod text;
 pub(crate) mod wait_reason;

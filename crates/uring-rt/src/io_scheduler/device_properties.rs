@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::base::text;
 use crate::sys::Budget;
 
 /// The performance of a device, from which the I/O scheduler computes the device time of each operation.
@@ -98,6 +97,12 @@ pub enum PropertiesError {
         /// The system's error.
         source: io::Error,
     },
+    /// The file is neither UTF-8, nor UTF-16 with a byte-order mark.
+    #[error("the device properties in {} are not text: save the file as UTF-8", path.display())]
+    Encoding {
+        /// The path of the file.
+        path: PathBuf,
+    },
     /// A line is not valid. Correct it, or measure the device again with `samestep-uring tune`.
     #[error("line {line} of the device properties: expected {expected}, found {found:?}")]
     Line {
@@ -134,26 +139,31 @@ impl IoProperties {
         Self::default()
     }
 
-    /// Reads the file that `samestep-uring tune` writes. An editor may save it as UTF-8, UTF-16 or UTF-32, with or
-    /// without a byte-order mark, and with any line endings.
+    /// Reads the file that `samestep-uring tune` writes. An editor may save it as UTF-8, or as UTF-16 with a
+    /// byte-order mark, and with any line endings.
     ///
     /// # Errors
     ///
     /// [`PropertiesError`] if the file cannot be read or is not valid.
     pub fn read(path: &Path) -> Result<Self, PropertiesError> {
         let read = |source| PropertiesError::Read { path: path.to_owned(), source };
-        Self::parse(&text::decode(&std::fs::read(path).map_err(read)?))
+        let bytes = std::fs::read(path).map_err(read)?;
+        let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+        if is_malformed || text.contains('\0') {
+            return Err(PropertiesError::Encoding { path: path.to_owned() });
+        }
+        Self::parse(&text)
     }
 
     /// Parses the text of a file that `samestep-uring tune` wrote.
     ///
     /// # Errors
     ///
-    /// The errors of [`Self::read`], except [`PropertiesError::Read`].
+    /// The errors of [`Self::read`], except [`PropertiesError::Read`] and [`PropertiesError::Encoding`].
     pub fn parse(text: &str) -> Result<Self, PropertiesError> {
         let mut this = Self::new();
         let mut section: Option<Section> = None;
-        for (number, line) in (1..).zip(text::lines(text)) {
+        for (number, line) in (1..).zip(lines(text)) {
             let line = line.split_once('#').map_or(line, |(content, _)| content).trim();
             let wrong = |expected| PropertiesError::Line { line: number, found: line.to_owned(), expected };
             if line.is_empty() {
@@ -260,6 +270,11 @@ impl fmt::Display for IoProperties {
     }
 }
 
+/// Splits at LF, CRLF and CR. Removes byte-order marks from the start of each line, where concatenation leaves them.
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().flat_map(|line| line.split('\r')).map(|line| line.trim_start_matches('\u{feff}'))
+}
+
 /// The device number of the file system that contains `path`.
 fn device_of(path: &Path) -> io::Result<(u32, u32)> {
     let device = rustix::fs::stat(path)?.st_dev;
@@ -355,29 +370,34 @@ mod tests {
     }
 
     #[test]
-    fn each_encoding_and_line_ending_is_read() {
+    fn text_is_read_with_each_mark_and_line_ending_and_other_bytes_are_refused() {
         let written = IoProperties::new().device((7, 1), DISK).to_string();
         let file = tempfile::NamedTempFile::new().unwrap();
-        for (mark, comment) in [("", ""), ("\u{feff}", ""), ("", "# 100 µs\n"), ("\u{feff}", "# 100 µs\n")]
+        for (mark, ending) in
+            ["", "\u{feff}"].into_iter().flat_map(|it| [(it, "\n"), (it, "\r\n"), (it, "\r")])
         {
-            for ending in ["\n", "\r\n", "\r"] {
-                let text = format!("{mark}{comment}{}", written.trim_end()).replace('\n', ending);
-                let code_points = || text.chars().map(u32::from);
-                let encodings: [Vec<u8>; 6] = [
-                    text.clone().into_bytes(),
-                    // Latin-1.
-                    text.chars().filter_map(|character| u8::try_from(character).ok()).collect(),
-                    text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-                    text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-                    code_points().flat_map(u32::to_le_bytes).collect(),
-                    code_points().flat_map(u32::to_be_bytes).collect(),
-                ];
-                for bytes in encodings {
-                    std::fs::write(file.path(), &bytes).unwrap();
-                    assert_eq!(IoProperties::read(file.path()).unwrap().to_string(), written, "{bytes:?}");
-                }
-                assert_eq!(IoProperties::parse(&text).unwrap().to_string(), written);
+            let text = format!("{mark}# 100 µs\n{}", written.trim_end()).replace('\n', ending);
+            let code_points = || text.chars().map(u32::from);
+            let latin_1 = text.chars().filter_map(|character| u8::try_from(character).ok());
+            let forms: [(Vec<u8>, bool); 6] = [
+                (text.clone().into_bytes(), true),
+                (text.encode_utf16().flat_map(u16::to_le_bytes).collect(), !mark.is_empty()),
+                (text.encode_utf16().flat_map(u16::to_be_bytes).collect(), !mark.is_empty()),
+                (code_points().flat_map(u32::to_le_bytes).collect(), false),
+                (code_points().flat_map(u32::to_be_bytes).collect(), false),
+                (latin_1.collect(), false),
+            ];
+            let refusal = format!(
+                "the device properties in {} are not text: save the file as UTF-8",
+                file.path().display()
+            );
+            for (bytes, is_text) in forms {
+                std::fs::write(file.path(), &bytes).unwrap();
+                let read =
+                    IoProperties::read(file.path()).map_or_else(|it| it.to_string(), |it| it.to_string());
+                assert_eq!(&read, if is_text { &written } else { &refusal }, "{bytes:?}");
             }
+            assert_eq!(IoProperties::parse(&text).unwrap().to_string(), written);
         }
     }
 
