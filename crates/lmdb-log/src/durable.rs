@@ -1,7 +1,8 @@
 //! Durable changes of directories.
 
-use std::fs::File;
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 /// Makes the entries of the directory `dir` durable.
@@ -31,6 +32,12 @@ pub(crate) fn sync_ancestors(dir: &Path) -> io::Result<()> {
         sync_dir_if_possible(if ancestor.as_os_str().is_empty() { ".".as_ref() } else { ancestor })?;
     }
     Ok(())
+}
+
+/// Creates `dir` for its owner alone, unless it exists. New ancestors get the usual mode.
+pub(crate) fn create_private(dir: &Path) -> io::Result<()> {
+    dir.parent().map_or(Ok(()), fs::create_dir_all)?;
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
 /// `dir` and those of its ancestors that do not exist, deepest first.

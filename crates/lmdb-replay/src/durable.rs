@@ -30,19 +30,26 @@ pub(crate) fn sync_ancestors(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Replaces the file `name` in `dir` by `bytes`, atomically and durably: writes a new file, syncs it and renames it.
+/// Replaces the file `name` in `dir` by `bytes`, atomically and durably: writes a new file, syncs it and renames it. The
+/// file gets `mode`, less the umask.
 ///
 /// If that fails, for example on a full disk, removes the new file.
 #[cfg(feature = "vere")]
-pub(crate) fn replace(dir: &Path, name: impl AsRef<Path>, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn replace(dir: &Path, name: impl AsRef<Path>, bytes: &[u8], mode: u32) -> io::Result<()> {
+    use std::os::unix::fs::OpenOptionsExt;
+
     let path = dir.join(&name);
     // The directory may be the user's, with a file `NAME.tmp` of its own.
     let mut temporary = dir.join(OWN_TEMPORARY).into_os_string();
     temporary.push(name.as_ref());
     temporary.push(".tmp");
     let write = || {
-        let mut file =
-            std::fs::OpenOptions::new().write(true).create(true).truncate(true).open(&temporary)?;
+        let mut file = std::fs::OpenOptions::new()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(mode)
+            .open(&temporary)?;
         io::Write::write_all(&mut file, bytes)?;
         file.sync_all()?;
         std::fs::rename(&temporary, &path)

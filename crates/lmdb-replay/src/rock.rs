@@ -104,8 +104,8 @@ pub fn read(root: &Path, number: u64) -> Result<Vec<u8>, RockError> {
     links::follow(&path).and_then(|_| fs::read(&path)).map_err(|source| RockError::Io { path, source })
 }
 
-/// Writes `jam` as the rock of event `number` in the pier at `root`, and returns its path. The file is durable on
-/// return. After a crash during the call, the file is either the old one or the new one.
+/// Writes `jam` as the rock of event `number` in the pier at `root`, and returns its path. The file has the mode 600, and
+/// is durable on return. After a crash during the call, the file is either the old one or the new one.
 ///
 /// # Errors
 ///
@@ -117,7 +117,7 @@ pub fn write(root: &Path, number: u64, jam: &[u8]) -> Result<PathBuf, RockError>
         links::follow(&path)?;
         fs::create_dir_all(&dir)?;
         durable::sync_dir(&root.join(URB_DIR))?;
-        durable::replace(&dir, format!("{number}.jam"), jam)
+        durable::replace(&dir, format!("{number}.jam"), jam, MODE)
     };
     let is_new = !dir.exists();
     if let Err(source) = write() {
@@ -133,7 +133,7 @@ pub fn write(root: &Path, number: u64, jam: &[u8]) -> Result<PathBuf, RockError>
 #[cfg(feature = "cli")]
 pub(crate) fn write_file(path: &Path, jam: &[u8]) -> io::Result<()> {
     let name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?;
-    durable::replace(dir_of(path), name, jam)
+    durable::replace(dir_of(path), name, jam, MODE)
 }
 
 /// Fails if [`write_file`] could not create the file, because it has no name or no directory, or is a directory itself.
@@ -175,3 +175,6 @@ pub enum RockError {
 
 const URB_DIR: &str = ".urb";
 pub(crate) const ROCK_DIR: &str = ".urb/roc";
+
+/// A rock has the private keys of its ship.
+const MODE: u32 = 0o600;

@@ -114,7 +114,7 @@ impl SnapshotStore {
         let save = || {
             // Any snapshot proves that an earlier save has made the directory durable.
             if !SLOTS.iter().any(|slot| self.dir.join(slot).exists()) {
-                fs::create_dir_all(&self.dir)?;
+                durable::create_private(&self.dir)?;
                 durable::sync_ancestors(&self.dir)?;
             }
             let mut file = File::create(&temporary)?;

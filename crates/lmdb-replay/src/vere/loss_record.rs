@@ -76,7 +76,7 @@ impl LossRecord {
         self.corrupt.iter().for_each(|(first, last)| line(format_args!("damaged {first} {last}")));
         self.end_unknown.iter().for_each(|last| line(format_args!("end-unknown {last}")));
         self.files.iter().for_each(|name| line(format_args!("file {}", name.escape_default())));
-        durable::replace(log_dir, FILE, text.as_bytes())
+        durable::replace(log_dir, FILE, text.as_bytes(), 0o666)
     }
 }
 

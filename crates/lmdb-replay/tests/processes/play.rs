@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::PermissionsExt;
 use std::process::Output;
 
 use crate::kernel::{self, Logged};
@@ -79,6 +80,29 @@ fn exit_code_reports_how_a_replay_ended() {
     let report = json(&check(&["play", "--json", "--state", text(&states), text(&path)], 0, ""));
     assert_eq!((&report["start"], &report["verified"]), (&10.into(), &35.into()));
     check(&["play", text(&at("none"))], 1, "this is not a pier");
+}
+
+/// The state of a ship has its private keys.
+#[test]
+fn new_copies_of_a_ship_are_private() {
+    let dir = scratch();
+    let at = |name: &str| dir.path().join(name);
+    let mode = |name| fs::metadata(at(name)).unwrap().permissions().mode() & 0o777;
+    let pier = at("pier");
+    drop(kernel::write(&pier, &kernel::events(), &[]));
+    for name in ["usual", "shared"] {
+        fs::create_dir(at(name)).unwrap();
+    }
+    for state in ["a/states", "shared"] {
+        check(&["play", "--state", text(&at(state)), text(&pier)], 0, "");
+    }
+    check(&["rock", "save", "--to", text(&at("rock")), text(&pier)], 0, "");
+    check(&["export", text(&pier), text(&at("a/export"))], 0, "");
+    check(&["import", text(&at("a/export")), text(&at("import"))], 0, "");
+    check(&["salvage", text(&pier), text(&at("salvage"))], 0, "");
+    assert_eq!(["a/states", "a/export", "import", "salvage"].map(mode), [0o700; 4]);
+    assert_eq!(["a", "shared"].map(mode), [mode("usual"); 2]);
+    assert_eq!(mode("rock"), 0o600);
 }
 
 /// A saved rock is listed, and a replay can start from it.

@@ -2,8 +2,9 @@
 //!
 //! Errors of the removal are ignored, because the command reports its first error.
 
-use std::fs;
+use std::fs::{self, DirBuilder};
 use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use crate::durable::sync_ancestors;
@@ -17,11 +18,11 @@ use crate::vere::maintain::step::{at, make_dir, remove, rename};
 pub(super) struct NewDirs(Vec<PathBuf>);
 
 impl NewDirs {
-    /// Creates `path` and its missing ancestors, durably.
+    /// Creates `path` and its missing ancestors, durably. A new `path` is for its owner alone.
     pub(super) fn create_all(&mut self, path: &Path) -> io::Result<()> {
         let is_missing = |dir: &&Path| !dir.as_os_str().is_empty() && !dir.is_dir();
         for dir in path.ancestors().take_while(is_missing).collect::<Vec<_>>().into_iter().rev() {
-            match fs::create_dir(dir) {
+            match DirBuilder::new().mode(if dir == path { 0o700 } else { 0o777 }).create(dir) {
                 Ok(()) => self.0.push(dir.to_owned()),
                 Err(_) if dir.is_dir() => {}
                 Err(error) => return Err(error),

@@ -166,7 +166,7 @@ impl Step {
                 copied => at(from, copied),
             },
             Self::Link { from, to } => at(to, link(from, to)),
-            Self::Text { dir, name, text } => at(&dir.join(name), replace(dir, name, text.as_bytes())),
+            Self::Text { dir, name, text } => at(&dir.join(name), replace(dir, name, text.as_bytes(), 0o666)),
             Self::MakeData { dir, number, version, identity } => {
                 let mut writer = EpochWriter::create(dir, *number, Layout::VERE, write, pier.write_guard()?)?;
                 let pairs = identity.pairs(*version);
