@@ -128,6 +128,87 @@ proptest! {
     }
 }
 
+/// The entries 3 to 8 after a snapshot, of which those up to `commit` are committed.
+fn filled(commit: u64) -> (Hooked, RaftRsStore<Wal<Hooked>>) {
+    let disk = Hooked::new(|_| Ok(()));
+    let mut store = open(&disk, &snapshot(2, TERMS[2]));
+    let all: Vec<_> = (3..).zip(&TERMS[3..]).map(|(index, term)| entry(index, *term, 9)).collect();
+    store.append(&all).unwrap();
+    store.set_hard_state(HardState { term: 4, vote: 2, commit, ..HardState::default() }).unwrap();
+    store.sync().unwrap();
+    (disk, store)
+}
+
+/// The term of each index.
+const TERMS: [u64; 9] = [0, 1, 1, 1, 2, 2, 3, 3, 4];
+
+/// The judge knows only Raft's rules: terms never decrease, committed entries stay, and raft-rs starts. A refused call
+/// must change nothing.
+#[test]
+fn no_argument_erases_a_committed_entry_or_makes_raft_panic() {
+    let terms =
+        |store: &RaftRsStore<Wal<Hooked>>| (0..12).map(|index| store.term(index).ok()).collect::<Vec<_>>();
+    let mut refused_count = 0;
+    let arguments = (0..11).flat_map(|index| (0..5).map(move |term| (index, term)));
+    for (call, (index, term)) in
+        arguments.flat_map(|it| ["open", "install", "compact", "append"].map(|call| (call, it)))
+    {
+        let (disk, mut store) = filled(6);
+        let (before, mut newest) = (terms(&store), snapshot(index, term));
+        let outcome = match call {
+            "open" => try_open(&disk, &newest).map(|opened| store = opened),
+            "install" => store.install_snapshot(newest.clone()),
+            "compact" => store.compact(newest.clone()),
+            _ => store.append(&[entry(index, term, 9), entry(index + 1, term, 9)]),
+        };
+        if outcome.is_err() || call == "append" {
+            newest = snapshot(2, 1);
+        }
+        store.sync().unwrap();
+        drop(store);
+        let store = open(&disk, &newest);
+        let (after, case) = (terms(&store), format!("{call} at {index} with term {term}"));
+        if outcome.is_err() {
+            refused_count += 1;
+            assert_eq!(after, before, "{case}");
+        }
+        // Only the application knows the term of a snapshot whose entry is pruned.
+        let is_kept = |at: usize| after[at].is_none_or(|term| term == TERMS[at]);
+        let last_term = store.term(store.last_index().unwrap()).unwrap();
+        assert!(
+            (3..=6).all(is_kept) && last_term >= TERMS[6] && after.iter().flatten().is_sorted(),
+            "{case}"
+        );
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        raft::RawNode::new(&raft::Config::new(1), store, &logger).unwrap();
+    }
+    assert!((100..200).contains(&refused_count), "{refused_count}");
+}
+
+#[test]
+fn a_refusal_has_the_numbers() {
+    let hard = |term, vote, commit| HardState { term, vote, commit, ..HardState::default() };
+    let (disk, mut store) = filled(6);
+    for (outcome, text) in [
+        (store.set_hard_state(hard(4, 2, 9)), "the commit index is 9, but the log ends at entry 8"),
+        (store.set_hard_state(hard(4, 2, 5)), "the commit index would change from 6 to 5"),
+        (store.set_hard_state(hard(3, 2, 6)), "the term would change from 4 to 3"),
+        (store.set_hard_state(hard(4, 1, 6)), "the vote of this term would change from 2 to 1"),
+        (
+            store.append(&[entry(7, 4, 0), entry(9, 4, 0)]),
+            "entry 9 of term 4 cannot follow entry 7 of term 4",
+        ),
+        (store.install_snapshot(snapshot(4, 2)), "would remove the committed entries 5 to 6"),
+        (try_open(&disk, &snapshot(4, 3)).map(drop), "at entry 4 has term 3, but entry 4 has term 2"),
+        (try_open(&filled(0).0, &snapshot(4, 0)).map(drop), "at entry 4 has term 0, but entry 4 has term 2"),
+        (try_open(&disk, &snapshot(1, 1)).map(drop), "ends at entry 1, but the log starts at entry 3"),
+    ] {
+        let error = outcome.unwrap_err().to_string();
+        assert!(error.contains(text), "{error}");
+    }
+    assert_eq!((store.initial_state().unwrap().hard_state, store.last_index()), (hard(4, 2, 6), Ok(8)));
+}
+
 /// If a node's term is lower than that of its log, a request for its vote makes Raft panic.
 #[test]
 fn hard_state_never_lags_the_log() {

@@ -1,6 +1,7 @@
 //! Keeps the log and the store's memory in step.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use protobuf::Message;
 use raft::StorageError;
@@ -8,8 +9,9 @@ use raft::eraftpb::{Entry, EntryType, HardState, Snapshot};
 use samestep_replay_traits::Index;
 
 use super::backend::{Backend, Change, Source};
+use super::invariants::{Violation, check_replacement};
 use super::memory::{Memory, limited, position};
-use crate::error::{Error, ReadError};
+use crate::error::Error;
 use crate::read::segment_index::StateRecord;
 use crate::record::NewRecord;
 
@@ -25,12 +27,9 @@ impl<L: Backend> Core<L> {
         let (index, term) = position(&snapshot);
         let memory = Memory::new(stored.transpose()?.unwrap_or_default(), snapshot, holds_entries);
         let (range, mut core) = (log.range(), Self { log, memory });
-        if range.start.get() > index + 1 {
-            return Err(other(ReadError::Pruned { first: range.start }));
-        }
+        let is_own = core.check_snapshot((index, term), range.start.get()..range.end.get()).await?;
         // A crash may have come between the application's snapshot and the call that reports it.
         if range.start.get() <= index {
-            let is_own = index < range.end.get() && core.term_on_disk(index).await? == term;
             let change = if is_own {
                 Change::PruneThrough(Index::new(index))
             } else {
@@ -55,13 +54,15 @@ impl<L: Backend> Core<L> {
 
     pub(super) async fn append(&mut self, entries: &[Entry]) -> raft::Result<()> {
         let Some(first) = entries.first() else { return Ok(()) };
-        self.memory.check_range(first.index, first.index)?;
-        if first.index <= self.memory.last_index {
-            self.change(Change::TruncateSuffix(Index::new(first.index))).await?;
-            self.memory.truncate(first.index);
+        self.memory.check_append(entries)?;
+        // The log already has the committed ones.
+        let from = first.index.max(self.memory.commit() + 1);
+        if from <= self.memory.last_index {
+            self.change(Change::TruncateSuffix(Index::new(from))).await?;
+            self.memory.truncate(from);
         }
         // A batch would be limited by `batch_bytes_max`, and Raft needs no atomicity.
-        for entry in entries {
+        for entry in entries.iter().filter(|entry| entry.index >= from) {
             let is_plain = entry.get_entry_type() == EntryType::EntryNormal && entry.context.is_empty();
             let (slot, bytes) = if is_plain {
                 (PLAIN, Cow::Borrowed(&entry.data[..]))
@@ -79,6 +80,7 @@ impl<L: Backend> Core<L> {
     }
 
     pub(super) async fn set_hard_state(&mut self, hard_state: HardState) -> raft::Result<()> {
+        self.memory.check_hard_state(&hard_state)?;
         let payload = hard_state.write_to_bytes()?;
         let record = StateRecord { index: Index::new(hard_state.commit), aux: hard_state.term, payload };
         self.change(Change::PutState(HARD_STATE, &record)).await?;
@@ -91,10 +93,8 @@ impl<L: Backend> Core<L> {
     }
 
     pub(super) async fn install(&mut self, snapshot: Snapshot) -> raft::Result<()> {
+        self.memory.check_install(position(&snapshot))?;
         let first = position(&snapshot).0 + 1;
-        if first < self.memory.first_index() {
-            return Err(StorageError::SnapshotOutOfDate.into());
-        }
         self.change(Change::RestartAt(Index::new(first))).await?;
         self.memory.install(snapshot);
         Ok(())
@@ -102,12 +102,42 @@ impl<L: Backend> Core<L> {
 
     pub(super) async fn compact(&mut self, snapshot: Snapshot) -> raft::Result<()> {
         let (index, term) = position(&snapshot);
-        if self.memory.term(index)? != term {
-            return Err(StorageError::SnapshotOutOfDate.into());
+        let entry_term = self.memory.term(index)?;
+        if entry_term != term {
+            return Err(Violation::SnapshotTerm { index, term, entry: index, entry_term }.into());
         }
         self.change(Change::PruneThrough(Index::new(index))).await?;
         self.memory.compact(snapshot);
         Ok(())
+    }
+
+    /// Checks the snapshot of `open` against the entries `stored`. Returns whether the log has the snapshot's last entry.
+    async fn check_snapshot(&mut self, (index, term): (u64, u64), stored: Range<u64>) -> raft::Result<bool> {
+        let commit = self.memory.hard_state.commit;
+        let last = stored.end.saturating_sub(1);
+        if stored.start > index + 1 {
+            return Err(Violation::OldSnapshot { index, first: stored.start }.into());
+        }
+        if commit > last.max(index) {
+            return Err(Violation::CommitBeyondLog { commit, last }.into());
+        }
+        if stored.is_empty() {
+            return Ok(false);
+        }
+        // The entry that is nearest to the snapshot's last one.
+        let entry = index.clamp(stored.start, last);
+        let entry_term = self.term_on_disk(entry).await?;
+        let is_own = (entry, entry_term) == (index, term);
+        // No leader has term 0, so such a snapshot lacks its term, whatever commit index was stored.
+        let is_wrong = if entry > index { term > entry_term } else { term == 0 && !is_own };
+        if is_wrong {
+            return Err(Violation::SnapshotTerm { index, term, entry, entry_term }.into());
+        }
+        let known = commit.min(entry);
+        if (stored.start..=index).contains(&known) {
+            check_replacement((index, term), (known, self.term_on_disk(known).await?))?;
+        }
+        Ok(is_own)
     }
 
     /// Finds the end of the term that begins at `first` by bisection: terms never decrease.

@@ -92,8 +92,13 @@ impl Memory {
         if hard_state.term < self.last_term() {
             (hard_state.term, hard_state.vote) = (self.last_term(), 0);
         }
-        hard_state.commit = hard_state.commit.max(self.first_index() - 1);
+        hard_state.commit = self.commit();
         RaftState { hard_state, conf_state: self.snapshot.get_metadata().get_conf_state().clone() }
+    }
+
+    /// The last entry that is known to be committed.
+    pub(super) fn commit(&self) -> u64 {
+        self.hard_state.commit.max(self.first_index() - 1)
     }
 
     pub(super) fn first_index(&self) -> u64 {

@@ -12,6 +12,7 @@ use crate::disk::Disk;
 
 mod backend;
 mod durable;
+mod invariants;
 mod memory;
 
 use self::backend::complete;
@@ -21,11 +22,14 @@ use self::durable::Core;
 /// as futures.
 ///
 /// Open the log with [`CommitPolicy::NoSync`](crate::CommitPolicy::NoSync). For each `Ready`, store its snapshot, its
-/// entries and its hard state, in this order, and then call `sync` once. After an error, open the log again.
+/// entries and its hard state, in this order, and then call `sync` once. After an error of the log, open it again.
 ///
 /// The application stores its snapshots, and passes the newest to `open`. Its metadata has the membership. Before the
 /// first one, pass a snapshot at index 0 with the initial voters. A member that was added after the newest snapshot
 /// needs a newer one: check [`Self::wants_snapshot`] after each `Ready`.
+///
+/// Each call checks its argument against the log and the hard state before it changes anything. It fails instead of
+/// removing a committed entry, leaving a gap, or taking back a term, a vote or a commit. The store then stays usable.
 ///
 /// The store keeps that snapshot, the first index of each term and the newest entries in memory: 1 MiB of them, and on
 /// an `AsyncWal` all that are not applied. A record is an entry's data, with its term in `aux`. State slot 1 has the
@@ -79,7 +83,7 @@ struct Wanted {
 
 impl<D: Disk> RaftRsStore<Wal<D>> {
     /// Takes over `wal`, and removes the entries that `snapshot` covers or replaces. Fails if entries after it are
-    /// pruned.
+    /// pruned, or if it contradicts a committed entry.
     pub fn open(wal: Wal<D>, snapshot: Snapshot) -> raft::Result<Self> {
         complete(Core::open(wal, snapshot, false)).map(Self::new)
     }
