@@ -216,6 +216,12 @@ pub(super) const ROWS: &[Row] = &[
         ..ROOT
     },
     Row {
+        name: "single-threaded-openraft",
+        commands: &["cargo check -p samestep-wal --features openraft,openraft/singlethreaded"],
+        packages: |package| package.is_in(&["crates/wal"]),
+        ..ROOT
+    },
+    Row {
         name: "lmdb-without-piers",
         commands: &["cargo test -p samestep-lmdb-replay --no-default-features"],
         packages: |package| package.is_in(&["crates/lmdb-replay"]),

@@ -85,7 +85,6 @@ impl Node {
         let progress = Progress::decode(&directory, &metadata)?;
         let (mut log, log_id) = raft_log::open(&directory, segment_bytes, id, &store).await?;
         let last = raft_log::check(&mut log, &directory, progress.applied).await?;
-        raft_log::end_leadership(&mut log, id).await?;
         let guard = Guard::open(store.clone(), last, founders.clone()).await?;
         let identity =
             Identity::open((id, log_id, issuer.nonce), &founders, !is_founding(last), store.clone()).await?;

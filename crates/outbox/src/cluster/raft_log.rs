@@ -3,8 +3,8 @@
 use std::io;
 use std::path::Path;
 
+use openraft::LogId;
 use openraft::storage::RaftLogStorage;
-use openraft::{LogId, Vote};
 use samestep_wal::{OpenError, OpenraftStore, Wal};
 use tokio::sync::watch;
 
@@ -64,14 +64,6 @@ pub(super) async fn check(
         return Err(Error::Unusable { path: directory.into(), problem });
     }
     Ok(state.last_log_id)
-}
-
-/// Ends the term of node `id` as leader. If it resumed with an older log, new entries would get the ids of lost ones.
-pub(super) async fn end_leadership(log: &mut OpenraftStore<Types>, id: u64) -> Result<(), Error> {
-    if let Some(vote) = log.read_vote().await.map_err(stopped)?.filter(|vote| vote.leader_id.node_id == id) {
-        log.save_vote(&Vote { committed: false, ..vote }).await.map_err(stopped)?;
-    }
-    Ok(())
 }
 
 /// Makes each purge of `log` wait until `covered`, the last entry of the durable snapshot, has reached it.

@@ -10,7 +10,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use openraft::storage::{LogFlushed, LogState, RaftLogReader, RaftLogStorage};
-use openraft::{AnyError, LogId, NodeId, RaftLogId, RaftTypeConfig, StorageError, StorageIOError, Vote};
+use openraft::{
+    AnyError, LogId, NodeId, OptionalSend, RaftLogId, RaftTypeConfig, StorageError, StorageIOError, Vote,
+};
 use samestep_replay_traits::Index;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -26,8 +28,11 @@ use crate::record::NewRecord;
 /// A log store for openraft 0.9, with the feature `openraft`. It keeps no entry in memory, and blocks no task.
 ///
 /// Pass it to `Raft::new`. A record is an entry in MessagePack with field names, under the entry's index. The state
-/// slots 1 and 2 hold the vote and the last purged id. The commit index is not stored: after a restart, the state
-/// machine catches up when a leader is known.
+/// slots 1 and 2 hold the vote and the last purged id.
+///
+/// The commit index is not stored, so the state machine catches up after a restart once a leader is known. A restarted
+/// leader must first win an election. `Raft::ensure_linearizable` therefore never returns before that catch-up, but a
+/// read without it can see an older state than before the restart.
 #[derive(Clone)]
 pub struct OpenraftStore<C> {
     wal: SendWal,
@@ -111,7 +116,7 @@ impl<C: RaftTypeConfig> OpenraftStore<C> {
 }
 
 impl<C: RaftTypeConfig> RaftLogReader<C> for OpenraftStore<C> {
-    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
+    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
     ) -> Stored<Vec<C::Entry>, C> {
@@ -145,15 +150,18 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for OpenraftStore<C> {
         self.wal.put_state(VOTE, record).await.map_err(write_error)
     }
 
+    /// Returns the vote as not committed. With a committed vote, openraft would resume a leader in its old term, and
+    /// serve reads before it has applied that term's entries again.
     async fn read_vote(&mut self) -> Stored<Option<Vote<C::NodeId>>, C> {
         self.enter().await?;
-        self.state(VOTE)
+        let vote: Option<Vote<C::NodeId>> = self.state(VOTE)?;
+        Ok(vote.map(|vote| Vote { committed: false, ..vote }))
     }
 
     /// openraft waits for `flushed` before it continues, so this call waits for the sync itself.
     async fn append<I>(&mut self, entries: I, flushed: LogFlushed<C>) -> Stored<(), C>
     where
-        I: IntoIterator<Item = C::Entry, IntoIter: Send> + Send,
+        I: IntoIterator<Item = C::Entry, IntoIter: OptionalSend> + OptionalSend,
     {
         let records =
             entries.into_iter().map(|entry| Ok((Index::new(entry.get_log_id().index), encode(&entry)?)));

@@ -17,15 +17,15 @@ use tempfile::TempDir;
 
 use crate::site::block_on;
 
-openraft::declare_raft_types!(Types);
+openraft::declare_raft_types!(pub(crate) Types);
 
 type Stored<T> = Result<T, StorageError<u64>>;
 type Meta = SnapshotMeta<u64, BasicNode>;
 
 /// The suite needs a state machine. This one has no state beside Raft's.
 #[derive(Clone, Default)]
-struct Machine {
-    meta: Meta,
+pub(crate) struct Machine {
+    pub(crate) meta: Meta,
     snapshot: Option<Meta>,
 }
 

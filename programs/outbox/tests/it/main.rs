@@ -16,6 +16,7 @@ mod log_store;
 mod power;
 mod procedures;
 mod reach;
+mod restarts;
 mod restore;
 mod rollback;
 mod server;
