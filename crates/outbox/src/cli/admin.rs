@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 
 use super::address::parse_members;
 use crate::cluster::Node;
-use crate::http::{Failure, json_response, parameter, parse_token};
+use crate::http::{Failure, SameOrigin, json_response, parameter, parse_token};
 use crate::{Error, Event, Outbox};
 
 /// Adds the administrative routes to the `public` ones. Without a token, they are refused.
@@ -120,7 +120,11 @@ async fn members(State(outbox): State<Outbox>) -> Result<Response, Failure> {
     Ok(json_response(&members.collect()))
 }
 
-async fn set_members(State(outbox): State<Outbox>, body: String) -> Result<StatusCode, Failure> {
+async fn set_members(
+    _: SameOrigin,
+    State(outbox): State<Outbox>,
+    body: String,
+) -> Result<StatusCode, Failure> {
     let node = check_is_node(&outbox)?;
     let members = parse_members(&body).map_err(|problem| Failure(StatusCode::BAD_REQUEST, problem))?;
     tracing::info!(?members, "changing the members");
@@ -138,7 +142,7 @@ async fn set_members(State(outbox): State<Outbox>, body: String) -> Result<Statu
     ))
 }
 
-async fn hand_over(State(outbox): State<Outbox>) -> Result<StatusCode, Failure> {
+async fn hand_over(_: SameOrigin, State(outbox): State<Outbox>) -> Result<StatusCode, Failure> {
     check_is_node(&outbox)?;
     outbox.hand_over().await.map_err(bad_argument)?;
     Ok(StatusCode::NO_CONTENT)
@@ -166,6 +170,7 @@ fn describe(Event { payload, token, .. }: &Event) -> Value {
 }
 
 async fn skip(
+    _: SameOrigin,
     State(outbox): State<Outbox>,
     Path((topic, name)): Path<(String, String)>,
 ) -> Result<Response, Failure> {

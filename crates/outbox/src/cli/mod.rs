@@ -45,8 +45,8 @@ pub fn main() -> ExitCode {
     let outcome = runtime.context("cannot start the runtime").and_then(|runtime| {
         let outcome = runtime.block_on(async {
             match command {
-                Command::Serve(arguments) => arguments.run().await,
-                Command::Operation(operation) => operation.run().await,
+                Command::Serve(arguments) => arguments.run().await.map(|()| ExitCode::SUCCESS),
+                Command::Operation(operation) => operation.run().await.map(|()| ExitCode::SUCCESS),
                 Command::Restore(arguments) => arguments.run().await,
             }
         });
@@ -55,7 +55,7 @@ pub fn main() -> ExitCode {
         outcome
     });
     match outcome {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(code) => code,
         Err(Failure(message)) => {
             let _nowhere_to_report = writeln!(io::stderr(), "error: {}", text::escape(&message));
             ExitCode::FAILURE
@@ -74,5 +74,5 @@ Example:
   samestep-outbox backup outbox.backup
   curl -N 127.0.0.1:3000/topics/orders/subscribers/billing
 
-The exit code is 0 for success, 1 for a failure, and 2 for wrong arguments.
+The exit code is 0 for success, 1 for a failure, 2 for wrong arguments, and 3 for a restore that has lost changes.
 In the repository, docs/outbox-operations.md has a procedure for each task.";

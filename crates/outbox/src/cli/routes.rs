@@ -40,7 +40,7 @@ impl Routes {
         let (head, body) = request.into_parts();
         match parse_publish(head.uri.path()).filter(|_| head.method == Method::POST) {
             Some((topic, content)) => {
-                Ok(shared.publish(topic, content, &head.headers, Body::new(body)).await.into_response())
+                Ok(shared.publish(topic, content, &head, Body::new(body)).await.into_response())
             }
             None => Box::pin(router.call(Request::from_parts(head, body))).await,
         }

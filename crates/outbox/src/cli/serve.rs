@@ -161,8 +161,7 @@ impl Node {
         let Some((id, secret_file)) = self.id.zip(self.secret_file) else { return Ok(None) };
         let mut cluster = Cluster::new(id, self.peer_port, secrets::read("the secret", &secret_file)?)
             .listen_on(self.peer_ip)
-            .founders(self.founders.unwrap_or_default())
-            .wait_for_all_founders();
+            .founders(self.founders.unwrap_or_default());
         if let Some(tls) = tls {
             cluster = cluster.tls(Arc::clone(&tls.client), Arc::clone(&tls.server));
         }

@@ -72,7 +72,7 @@ impl Node {
         cluster: Cluster,
     ) -> Result<(StoreThread, Self), Error> {
         cluster.check(&directory)?;
-        let Cluster { id, address, secret, founders, waits_for_all_founders, transport } = cluster;
+        let Cluster { id, address, secret, founders, transport } = cluster;
 
         // Recover the store and the Raft log, and check that they belong together.
         let (thread, metadata) = StoreThread::open(directory.clone(), segment_bytes, true, issuer)
@@ -170,7 +170,7 @@ impl Node {
         tasks.spawn(replicas.clone().repair());
         tasks.spawn(proposer.run(queue));
         tasks.spawn(supervise(server.clone(), snapshot_requests, stops));
-        server.start_founding(founders, waits_for_all_founders, &mut tasks).await;
+        server.start_founding(founders, &mut tasks).await;
         let tasks = Mutex::new(tasks);
         let runtime = runtime::Handle::current();
         Ok((thread, Self { replicas, server, raft_log, requests, tasks, runtime }))

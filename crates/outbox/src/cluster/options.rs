@@ -37,8 +37,7 @@ use crate::error::Error;
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
 /// let cluster = Cluster::new(1, 7000, std::fs::read("/etc/shop/secret")?)
 ///     .listen_on([10, 0, 0, 1])
-///     .founders([(1, "10.0.0.1:7000"), (2, "10.0.0.2:7000"), (3, "10.0.0.3:7000")])
-///     .wait_for_all_founders();
+///     .founders([(1, "10.0.0.1:7000"), (2, "10.0.0.2:7000"), (3, "10.0.0.3:7000")]);
 /// let outbox = Outbox::open_with("outbox", Options::default().cluster(cluster)).await?;
 /// outbox.publish("orders", "order 1").await?;
 /// # Ok(())
@@ -50,7 +49,6 @@ pub struct Cluster {
     pub(super) address: SocketAddr,
     pub(super) secret: Arc<[u8]>,
     pub(super) founders: Members,
-    pub(super) waits_for_all_founders: bool,
     pub(super) transport: Transport,
 }
 
@@ -64,7 +62,6 @@ impl Cluster {
             address,
             secret: secret.as_ref().into(),
             founders: Members::new(),
-            waits_for_all_founders: false,
             transport: Transport::default(),
         }
     }
@@ -77,16 +74,11 @@ impl Cluster {
 
     /// Sets the first members of a new cluster, as pairs of id and `host:port`. Founders with different lists refuse
     /// each other. A node that has been started before, or that is not in the list, ignores it.
+    ///
+    /// The cluster starts once all founders have answered. Otherwise, founders that are emptied or start late could form
+    /// a second cluster while the node with the events is down.
     pub fn founders(self, founders: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
         Self { founders: founders.into_iter().map(|(id, address)| (id, address.into())).collect(), ..self }
-    }
-
-    /// Starts a new cluster only after all founders have answered. Default: a majority of them suffices.
-    ///
-    /// Set it in production. Otherwise, founders that are emptied or start late can form a second cluster, while the
-    /// node with the events is down.
-    pub fn wait_for_all_founders(self) -> Self {
-        Self { waits_for_all_founders: true, ..self }
     }
 
     /// Encrypts the connections between nodes, with the feature `rustls`. Default: plain TCP. Set it on all nodes or on

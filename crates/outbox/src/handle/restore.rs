@@ -34,6 +34,8 @@ pub struct Restored {
     pub corrupt: Vec<(String, u64)>,
     /// A line for an operator about each corrupt part of a directory, and about each loss. Empty if it was intact.
     pub losses: Vec<String>,
+    /// Whether the corruption has cost a change. A corrected byte or a corrupt acknowledged event costs none.
+    pub(crate) has_loss: bool,
 }
 
 /// A backup, or an open directory.
@@ -44,6 +46,7 @@ struct Source {
     tail: Option<Tail>,
     /// The store of a directory.
     thread: Option<StoreThread>,
+    findings: Vec<String>,
     losses: Vec<String>,
 }
 
@@ -113,7 +116,9 @@ impl Outbox {
             None => metadata,
         };
         let restored = target
-            .call(move |store| store.checkpoint(&metadata).and_then(|_| Restored::of(store, losses)))
+            .call(move |store| {
+                store.checkpoint(&metadata).and_then(|_| Restored::of(store, source.findings, losses))
+            })
             .await?;
         target.call(Store::close).await?;
         blocking(&runtime, || marker.remove()).await.map(|()| restored)
@@ -132,6 +137,7 @@ impl Source {
             #[cfg(feature = "openraft")]
             tail: None,
             thread: None,
+            findings: Vec::new(),
             losses: Vec::new(),
         })
     }
@@ -170,6 +176,7 @@ impl Source {
             #[cfg(feature = "openraft")]
             tail,
             thread: Some(thread),
+            findings: Vec::new(),
             losses: Vec::new(),
         })
     }
@@ -179,15 +186,17 @@ impl Source {
         #[cfg(feature = "openraft")]
         if is_node {
             let (tail, digests) = Tail::salvage(path, &mut salvage)?;
-            let losses = std::mem::take(&mut salvage.losses);
+            let findings = std::mem::take(&mut salvage.findings);
             let (head, read) = salvage.into_source(digests);
-            return Ok(Self { head, read, tail: Some(tail), thread: None, losses });
+            return Ok(Self { head, read, tail: Some(tail), thread: None, findings, losses: Vec::new() });
         }
         if is_node || salvage.raft_log.is_some() {
             return Err(Error::corrupt(path, "it belongs to a node, whose Raft log cannot be read"));
         }
         salvage.replay_tail(path)?;
-        let (digests, losses) = (std::mem::take(&mut salvage.metadata), std::mem::take(&mut salvage.losses));
+        let digests = std::mem::take(&mut salvage.metadata);
+        let findings = std::mem::take(&mut salvage.findings);
+        let losses = std::mem::take(&mut salvage.losses);
         let (head, read) = salvage.into_source(digests);
         Ok(Self {
             head,
@@ -195,15 +204,16 @@ impl Source {
             #[cfg(feature = "openraft")]
             tail: None,
             thread: None,
+            findings,
             losses,
         })
     }
 }
 
 impl Restored {
-    fn of(store: &mut Store, mut losses: Vec<String>) -> Result<Self, Error> {
+    fn of(store: &mut Store, findings: Vec<String>, mut losses: Vec<String>) -> Result<Self, Error> {
         let census = store.census()?;
-        let corrupt = census.missing().map(|(topic, count)| (topic.into(), count)).collect();
+        let corrupt: Vec<_> = census.missing().map(|(topic, count)| (topic.into(), count)).collect();
         losses.extend(census.gaps().map(|(topic, gap)| match (gap.start, gap.end - 1) {
             (first, last) if first == last => format!("topic {topic}: event {first} is lost"),
             (first, last) => format!("topic {topic}: events {first} to {last} are lost"),
@@ -212,8 +222,9 @@ impl Restored {
         Ok(Self {
             topics: TopicMetrics::all(backlog),
             producers: backlog.producers().collect(),
+            has_loss: !(losses.is_empty() && corrupt.is_empty()),
             corrupt,
-            losses,
+            losses: [findings, losses].concat(),
         })
     }
 }

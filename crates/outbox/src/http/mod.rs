@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{FromRef, Path, RawQuery, Request, State};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
@@ -24,8 +25,10 @@ use crate::handle::subscription::Subscription;
 use crate::metrics::Gauge;
 
 mod batch;
+mod site;
 mod upload;
 
+pub(crate) use site::SameOrigin;
 use upload::Uploads;
 
 impl Outbox {
@@ -50,9 +53,12 @@ impl Outbox {
     /// The id of an event is its token. Its data is `{"seq":1,"text":"…"}`, or `{"seq":1,"base64":"…"}` if the payload
     /// is not UTF-8. An event of type `failure`, with `{"error":"…"}`, ends the stream, and a browser then reconnects.
     ///
-    /// Other errors are one line of text, and a 4xx changes nothing: 400 malformed, 404 not subscribed, 409 unknown
-    /// token or forgotten number, 410 expired token, 413 too large, 422 key used for other content, 429 a limit is
-    /// reached. After a 5xx, repeat the request.
+    /// Other errors are one line of text, and a 4xx changes nothing: 400 malformed, 403 other origin, 404 not subscribed,
+    /// 409 unknown token or forgotten number, 410 expired token, 413 too large, 415 compressed, 422 key used for other
+    /// content, 429 a limit is reached. After a 5xx, repeat the request.
+    ///
+    /// A web page of another origin can change nothing, and cannot subscribe. To allow an origin, add a layer that checks
+    /// it, and removes the request's headers `Origin` and `Sec-Fetch-Site`.
     ///
     /// Bodies above 16 KiB share 64 MiB of memory, and further ones wait. A body gets 408 if it grows by less than 16
     /// KiB in a minute, or in 2 seconds while others wait.
@@ -96,7 +102,7 @@ impl Shared {
         let publish = |content| {
             post(move |State(shared): State<Self>, Path(topic): Path<String>, request: Request| async move {
                 let (head, body) = request.into_parts();
-                shared.publish(&topic, content, &head.headers, body).await
+                shared.publish(&topic, content, &head, body).await
             })
         };
         Router::new()
@@ -115,11 +121,16 @@ impl Shared {
         &self,
         topic: &str,
         content: Content,
-        headers: &HeaderMap,
+        head: &Parts,
         body: Body,
     ) -> Result<StatusCode, Failure> {
         let Self { outbox, uploads, .. } = self;
-        let origin = single_header(headers, "idempotency-key")?.map(parse_origin).transpose()?;
+        SameOrigin::check(head)?;
+        if head.headers.get_all(header::CONTENT_ENCODING).iter().any(|encoding| encoding != "identity") {
+            let problem = "the outbox decodes no Content-Encoding: send the body without that header";
+            return Err(Failure(StatusCode::UNSUPPORTED_MEDIA_TYPE, problem.into()));
+        }
+        let origin = single_header(&head.headers, "idempotency-key")?.map(parse_origin).transpose()?;
         let bytes_max = outbox.publish_bytes_max();
         let published = match content {
             Content::Event => {
@@ -141,6 +152,7 @@ impl Shared {
 }
 
 async fn subscribe(
+    _: SameOrigin,
     State(Shared { outbox, streams, streams_max, .. }): State<Shared>,
     Path((topic, name)): Path<(String, String)>,
     RawQuery(query): RawQuery,
@@ -176,6 +188,7 @@ async fn refuse_head() -> impl IntoResponse {
 }
 
 async fn ack(
+    _: SameOrigin,
     State(Shared { outbox, uploads, .. }): State<Shared>,
     Path((topic, name)): Path<(String, String)>,
     body: Body,
@@ -186,6 +199,7 @@ async fn ack(
 }
 
 async fn unsubscribe(
+    _: SameOrigin,
     State(outbox): State<Outbox>,
     Path((topic, name)): Path<(String, String)>,
 ) -> Result<StatusCode, Failure> {
@@ -199,6 +213,7 @@ async fn producers(State(outbox): State<Outbox>) -> Result<impl IntoResponse, Fa
 }
 
 async fn retire_producer(
+    _: SameOrigin,
     State(outbox): State<Outbox>,
     Path(id): Path<String>,
 ) -> Result<StatusCode, Failure> {

@@ -38,7 +38,7 @@ impl Marker {
     pub(crate) fn create(directory: &Path) -> Result<Self, Error> {
         let failed = |error| Error::file("restore into", directory, error);
         let unusable = |problem: &str| Error::Unusable { path: directory.into(), problem: problem.into() };
-        fs::create_dir_all(directory).map_err(failed)?;
+        super::directory::create(directory).map_err(failed)?;
         let mut entries = fs::read_dir(directory).map_err(failed)?;
         let is_used = entries.any(|entry| !entry.is_ok_and(|entry| entry.file_name() == "lost+found"));
         if is_used && !directory.join(NAME).exists() {

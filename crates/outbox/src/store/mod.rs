@@ -21,6 +21,7 @@ pub(crate) mod backup;
 mod capacity;
 pub(crate) mod census;
 mod digests;
+mod directory;
 pub(crate) mod feed;
 mod full_disk;
 pub(crate) mod import;
@@ -35,6 +36,7 @@ mod snapshot_file;
 pub(crate) mod thread;
 
 use digests::{Batch, Digests};
+use directory::sync_directory;
 use feed::{Feed, Mailbox};
 use reader::Reader;
 use removal::RemovalCheck;
@@ -410,7 +412,10 @@ fn open_log(directory: &Path, segment_bytes: u64, is_replica: bool) -> Result<Wa
                 "the log is missing, perhaps because its volume is not mounted",
             ));
         }
-        Err(samestep_wal::OpenError::NotFound) => Wal::open(&path, options.new_log_id(random()?)),
+        Err(samestep_wal::OpenError::NotFound) => {
+            directory::create(directory).map_err(|error| Error::file("create", directory, error))?;
+            Wal::open(&path, options.new_log_id(random()?))
+        }
         opened => opened,
     };
     let (wal, recovery) = opened.map_err(Error::log)?;
@@ -441,10 +446,6 @@ fn free_bytes(directory: &Path) -> Option<u64> {
 #[cfg(not(unix))]
 fn free_bytes(_: &Path) -> Option<u64> {
     None
-}
-
-fn sync_directory(path: &Path) -> std::io::Result<()> {
-    std::fs::File::open(path)?.sync_all()
 }
 
 /// 16 random bytes.

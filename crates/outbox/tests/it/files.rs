@@ -222,3 +222,22 @@ async fn a_corrupt_event_ends_only_its_own_topic_and_only_at_that_event() {
         assert!(matches!(subscription.next().await, Some(Err(Error::Log(_)))));
     }
 }
+
+#[cfg(unix)]
+#[tokio::test]
+async fn only_a_new_directory_of_an_outbox_or_a_restore_becomes_private() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let root = tempdir().unwrap();
+    let path = |name| root.path().join(name);
+    let mode = |name| fs::metadata(path(name)).unwrap().permissions().mode() & 0o777;
+    for name in ["usual", "shared", "shared-copy"] {
+        fs::create_dir(path(name)).unwrap();
+    }
+    for (directory, copy) in [("a/new", "b/copy"), ("shared", "shared-copy")] {
+        open(&path(directory)).await.close().await.unwrap();
+        Outbox::restore(path(directory), path(copy), small()).await.unwrap();
+    }
+    assert_eq!(["a/new", "b/copy"].map(mode), [0o700; 2]);
+    assert_eq!(["a", "b", "shared", "shared-copy"].map(mode), [mode("usual"); 4]);
+}

@@ -117,3 +117,20 @@ async fn a_missing_segment_costs_only_its_events() {
     assert!(report.contains("topic orders: events 9 to 16 are lost"), "{report}");
     assert_eq!(drain(&new).await, (3..=8).chain(17..=20).collect::<Vec<_>>());
 }
+
+#[cfg(feature = "cli")]
+#[tokio::test]
+async fn the_command_exits_with_3_only_after_a_loss() {
+    // Event 1 is acknowledged, and event 3 is pending.
+    for (corrupt, code) in [(None, 0), (Some(1), 0), (Some(3), 3), (Some(20), 3)] {
+        let root = tempdir().unwrap();
+        let source = root.path().join("source");
+        fill(&source).await;
+        corrupt.inspect(|number| flip_bit(&source, format!("{number:400}").as_bytes()));
+        let mut restore = std::process::Command::new(env!("CARGO_BIN_EXE_samestep-outbox"));
+        restore.args(["restore", "source", "--directory=copy", "--segment-bytes=8192"]).current_dir(&root);
+        let output = restore.output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{corrupt:?}: {output:?}");
+        assert_eq!(drain(&root.path().join("copy")).await.len() < 18, code == 3);
+    }
+}

@@ -39,18 +39,19 @@ fn a_cluster_forms_although_its_first_leader_has_sent_no_entry() {
             let mut site = Site::new();
             site.public_port = 8000;
             (1..=3).for_each(|id| drop(tokio::spawn(filter(id))));
-            site.start(&[1], &[1, 2, 3]).await;
-            // Node 2 votes before it writes the list of founders.
-            site.waits_for_all_founders = true;
-            site.start(&[2], &[1, 2, 3]).await;
+            site.start(&[1, 2], &[1, 2, 3]).await;
+            sleep(Duration::from_secs(1)).await;
+            // Node 3 has no answer from node 2, so it votes before it writes the list of founders.
+            site.stop(&[2]).await;
+            site.start(&[3], &[1, 2, 3]).await;
             while site.node(1).metrics().await.unwrap().leader.is_none() {
                 sleep(Duration::from_millis(500)).await;
             }
             sleep(Duration::from_secs(1)).await;
             site.stop(&[1]).await;
             DROPS_ENTRIES.store(false, Ordering::Relaxed);
-            site.start(&[1, 3], &[1, 2, 3]).await;
-            site.publish(3, "a").await;
+            site.start(&[1, 2], &[1, 2, 3]).await;
+            site.publish(2, "a").await;
         });
     });
 }

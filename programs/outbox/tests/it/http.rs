@@ -65,10 +65,11 @@ fn bad_requests_get_a_clear_status_and_change_nothing() {
     let (before, large) = (state(), vec![0; (1 << 20) + 1]);
     let repeat = format!("{:1500}", "1 2");
     let stranger = |token| format!("GET /topics/orders/subscribers/new?after={token}");
-    let cases: [(&str, &str, &[u8], u16, &str); 17] = [
+    let cases: [(&str, &str, &[u8], u16, &str); 18] = [
         (PUBLISH, "Idempotency-Key: 1:2\r\n", b"other", 422, "used number 2 for other events"),
         (PUBLISH, "Idempotency-Key: 1:2\r\n", repeat.as_bytes(), 200, ""),
         ("DELETE /producers/x", ADMIN, b"", 400, "must be a number"),
+        (PUBLISH, "Content-Encoding: gzip\r\n", b"\x1f\x8b", 415, "without that header"),
         (PUBLISH, "", &large, 413, "limit of 1048576 bytes"),
         (PUBLISH, "Idempotency-Key: seven\r\n", b"", 400, "such as 7:1"),
         (PUBLISH, "Idempotency-Key: 1:0\r\n", b"", 400, "number from 1"),
@@ -97,6 +98,45 @@ fn bad_requests_get_a_clear_status_and_change_nothing() {
     assert_eq!(status(PUBLISH, "", &large[1..]), 201);
     assert_eq!(status("DELETE /topics/orders/subscribers/billing", ADMIN, b""), 204);
     assert!(state().contains("\noutbox_backlog_bytes 0\n"));
+}
+
+#[test]
+fn a_page_of_another_origin_changes_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_server, client) = start_alone(directory.path());
+    let status = |request: &str, headers: &str| {
+        let mut stream = TcpStream::connect(&client.servers[0]).unwrap();
+        write!(stream, "{request} HTTP/1.1\r\nHost: shop.test:3000\r\n{ADMIN}{headers}\r\n\r\n").unwrap();
+        BufReader::new(stream).lines().next().unwrap().unwrap()[9..12].to_owned()
+    };
+    let changes = [
+        PUBLISH,
+        "POST /topics/%6frders",
+        "POST /topics/orders/batch",
+        SUBSCRIBE,
+        ACK,
+        "DELETE /topics/orders/subscribers/billing",
+        "DELETE /producers/1",
+        "POST /admin/topics/orders/subscribers/billing/skip",
+        "PUT /admin/members",
+        "POST /admin/hand-over",
+    ];
+    for (headers, is_refused) in [
+        ("Sec-Fetch-Site: cross-site", true),
+        ("Sec-Fetch-Site: same-site\r\nOrigin: http://shop.test:3000", true),
+        ("Origin: http://other.test:3000", true),
+        ("Origin: http://shop.test:8080", true),
+        ("Origin: null", true),
+        // A proxy has changed the host.
+        ("Sec-Fetch-Site: same-origin\r\nOrigin: https://www.shop.test", false),
+        ("Sec-Fetch-Site: none", false),
+        ("Origin: http://shop.test:3000", false),
+    ] {
+        for request in changes {
+            assert_eq!(status(request, headers) == "403", is_refused, "{request} {headers}");
+        }
+        assert_eq!(status("GET /metrics", headers), "200");
+    }
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::site::{SECRET, Site, block_on, copy, simulate};
 /// Opens `directory` as node `id`, which listens where the others expect node `place`.
 async fn open_at(site: &Site, directory: &str, id: u16, place: u16, founders: &[(u64, String)]) -> Outbox {
     let cluster = Cluster::new(id.into(), 7000 + place, SECRET).founders(founders.to_vec());
-    Outbox::open_with(directory, site.options.clone().cluster(cluster.wait_for_all_founders())).await.unwrap()
+    Outbox::open_with(directory, site.options.clone().cluster(cluster)).await.unwrap()
 }
 
 /// The nodes 1 to 3, of which `moved` has the address of node `place`.
@@ -142,9 +142,8 @@ fn a_node_accepts_a_leader_that_has_moved_or_joined_in_its_absence() {
 
 #[test]
 fn founders_with_different_lists_refuse_each_other() {
-    async fn found(waits_for_all_founders: bool) {
+    async fn found() {
         let mut site = Site::new();
-        site.waits_for_all_founders = waits_for_all_founders;
         site.start(&[1], &[1, 2]).await;
         site.start(&[2], &[1, 2, 3]).await;
         assert!(matches!(site.delivered(1).await, Err(Error::Unavailable)));
@@ -152,6 +151,5 @@ fn founders_with_different_lists_refuse_each_other() {
             expect_obstacle(site.node(id), "has another list of founders").await;
         }
     }
-    simulate(|| block_on(found(true)));
-    simulate(|| block_on(found(false)));
+    simulate(|| block_on(found()));
 }

@@ -77,7 +77,6 @@ fn a_founder_names_the_one_that_it_waits_for() {
     simulate(|| {
         block_on(async {
             let mut site = Site::new();
-            site.waits_for_all_founders = true;
             site.start(&[1, 2], &[1, 2, 3]).await;
             let options = site.options.clone().cluster(Cluster::new(3, 7003, "another long secret"));
             let _stranger = Outbox::open_with("3", options).await.unwrap();

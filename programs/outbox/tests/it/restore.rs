@@ -36,7 +36,6 @@ fn a_followers_backup_becomes_a_cluster_that_old_nodes_cannot_join() {
 
             site.stop(&[2, 3]).await;
             fs::remove_dir_all("2").and(fs::remove_dir_all("3")).unwrap();
-            site.waits_for_all_founders = true;
             site.start(&[2, 3], &[1, 2, 3]).await;
             site.node(1).set_members(site.members(&[1, 2, 3])).await.unwrap();
             site.stop(&[1]).await;

@@ -250,7 +250,6 @@ fn emptied_founders_wait_for_the_node_with_the_events() {
     simulate(|| {
         block_on(async {
             let mut site = Site::new();
-            site.waits_for_all_founders = true;
             site.found().await;
             site.publish(3, "a").await;
             site.stop(&[1, 2, 3]).await;

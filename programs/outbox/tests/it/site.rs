@@ -39,7 +39,6 @@ pub(crate) struct Site {
     pub(crate) options: Options,
     /// Node `id` listens on port 7000 + `id`, and the others connect to this port + `id`.
     pub(crate) public_port: u16,
-    pub(crate) waits_for_all_founders: bool,
     nodes: BTreeMap<u16, Outbox>,
 }
 
@@ -48,7 +47,6 @@ impl Site {
         Self {
             options: Options::default().segment_bytes(16 << 10),
             public_port: 7000,
-            waits_for_all_founders: false,
             nodes: BTreeMap::new(),
         }
     }
@@ -63,11 +61,7 @@ impl Site {
 
     pub(crate) fn options_of(&self, id: u16, founders: &[u16]) -> Options {
         let cluster = Cluster::new(id.into(), 7000 + id, SECRET).founders(self.members(founders));
-        self.options.clone().cluster(if self.waits_for_all_founders {
-            cluster.wait_for_all_founders()
-        } else {
-            cluster
-        })
+        self.options.clone().cluster(cluster)
     }
 
     pub(crate) async fn open(&self, id: u16, founders: &[u16]) -> Result<Outbox, Error> {

@@ -14,18 +14,13 @@ use crate::cluster::reach::{PROBE_INTERVAL, describe_failure};
 use crate::cluster::server::Server;
 
 impl Server {
-    /// Starts a new cluster, if this node is one of its `founders`. A wait for all of them continues in `tasks`.
-    pub(in crate::cluster) async fn start_founding(
-        &self,
-        founders: Members,
-        waits_for_all: bool,
-        tasks: &mut JoinSet<()>,
-    ) {
+    /// Starts a new cluster, if this node is one of its `founders`. The wait for the others continues in `tasks`.
+    pub(in crate::cluster) async fn start_founding(&self, founders: Members, tasks: &mut JoinSet<()>) {
         if !founders.contains_key(&self.authenticator.id) {
             return;
         }
         self.warn_of_other(&founders).await;
-        if waits_for_all {
+        if founders.len() > 1 {
             tasks.spawn(self.clone().found_together(founders));
         } else {
             self.found(founders).await;

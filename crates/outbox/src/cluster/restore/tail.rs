@@ -60,7 +60,7 @@ impl Tail {
         if log.has_corrupt_end && entries.last().is_none_or(Option::is_some) {
             entries.push(None);
         }
-        store.losses.append(&mut log.findings);
+        store.findings.append(&mut log.findings);
         let digests = progress.digests.to_vec();
         Ok((Self { progress, entries, records: std::mem::take(&mut store.tail) }, digests))
     }

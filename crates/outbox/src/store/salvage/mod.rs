@@ -30,6 +30,8 @@ pub(crate) struct Salvage {
     /// The identity of a node's Raft log.
     pub(crate) raft_log: Option<Vec<u8>>,
     /// A line for an operator about each corrupt part.
+    pub(crate) findings: Vec<String>,
+    /// A line about each change that the corruption has cost.
     pub(crate) losses: Vec<String>,
     events: Events,
 }
@@ -51,8 +53,8 @@ impl Salvage {
     pub(crate) fn open(directory: &Path) -> Result<Self, Error> {
         let mut log = SalvagedLog::open(&directory.join("events"))?;
         let log_id = log.id.ok_or_else(|| Error::corrupt(directory, "no file of the log is readable"))?;
-        let mut losses = std::mem::take(&mut log.findings);
-        let (metadata, backlog) = read_snapshot(directory, log_id, &mut losses)?;
+        let mut findings = std::mem::take(&mut log.findings);
+        let (metadata, backlog) = read_snapshot(directory, log_id, &mut findings)?;
         let (raft_log, indices) = (log.states.remove(&NODE_SLOT), log.indices.clone());
         // A node's log starts later while it receives the backlog.
         if raft_log.is_none() && backlog.next_index().get() < indices.start {
@@ -62,7 +64,8 @@ impl Salvage {
         let after_snapshot =
             Some(backlog.next_index().get()..indices.end).filter(|it| it.start >= indices.start);
         let tail = after_snapshot.into_iter().flatten().map(|index| events.read(index));
-        Ok(Self { tail: tail.collect::<Result<_, _>>()?, backlog, metadata, raft_log, losses, events })
+        let tail = tail.collect::<Result<_, _>>()?;
+        Ok(Self { tail, backlog, metadata, raft_log, findings, losses: Vec::new(), events })
     }
 
     /// Applies the records after the snapshot of an embedded outbox. `directory` is for errors.
@@ -130,7 +133,7 @@ impl Events {
 fn read_snapshot(
     directory: &Path,
     log: LogId,
-    losses: &mut Vec<String>,
+    findings: &mut Vec<String>,
 ) -> Result<(Vec<u8>, Backlog), Error> {
     let path = directory.join(snapshot_file::NAME);
     let mut bytes = match fs::read(&path) {
@@ -145,7 +148,7 @@ fn read_snapshot(
         bytes[offset] ^= bits;
     }
     let Ok([only]) = <[_; 1]>::try_from(corrected) else { return snapshot_file::decode(&path, log, &bytes) };
-    losses.push("snapshot: a wrong byte is corrected".into());
+    findings.push("snapshot: a wrong byte is corrected".into());
     Ok(only)
 }
 

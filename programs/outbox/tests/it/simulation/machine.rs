@@ -80,7 +80,8 @@ pub(super) fn executable(shared: &Shared) -> Program {
 /// Runs `program`, and returns whether it succeeded. Any failure other than exit code 1 is a bug.
 pub(super) async fn succeeds(node: &SimContext, program: Program) -> Outcome<bool> {
     match program.run(node.providers()).await {
-        Ok(()) => Ok(true),
+        // With 3, a restore has salvaged a corrupt directory.
+        Ok(()) | Err(RunError::Exited { code: 3, .. }) => Ok(true),
         Err(RunError::Exited { code: 1, .. } | RunError::Killed { .. }) => Ok(false),
         Err(error) => Err(error.into()),
     }
