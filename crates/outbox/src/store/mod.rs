@@ -26,7 +26,6 @@ pub(crate) mod feed;
 mod full_disk;
 pub(crate) mod import;
 pub(crate) mod reader;
-mod removal;
 mod repairs;
 #[cfg(feature = "openraft")]
 mod replica;
@@ -36,10 +35,9 @@ mod snapshot_file;
 pub(crate) mod thread;
 
 use digests::{Batch, Digests};
-use directory::sync_directory;
+use directory::{RemovalCheck, sync_directory};
 use feed::{Feed, Mailbox};
 use reader::Reader;
-use removal::RemovalCheck;
 
 pub(crate) struct Store {
     directory: PathBuf,
