@@ -46,7 +46,9 @@ fn each_option_changes_the_verdict() {
         ("log", "allow_duplicates", &format!("{APPEND}{BOTH}")),
         ("log", "allow_stale_reads", &format!("{APPEND}{ONE}")),
         ("bank=0", "allow_negative_balances", TRANSFER),
-        ("snapshot", "require_durability", LISTS),
+        ("snapshot", "allow_stale_reads", LISTS),
+        ("serializable", "allow_stale_reads", LISTS),
+        ("read-committed", "allow_stale_reads", LISTS),
         (
             "queue",
             "forbid_duplicates",

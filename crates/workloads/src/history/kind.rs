@@ -68,12 +68,18 @@ impl Kind {
     pub(super) const fn options(self) -> &'static [&'static str] {
         match self {
             Self::Register | Self::Registers | Self::Sessions | Self::Leases => &[],
-            Self::Set => &[STALE_READS],
+            Self::Set | Self::Transactions(_) => &[STALE_READS],
             Self::Log => &[STALE_READS, DUPLICATES],
             Self::Queue => &[NO_DUPLICATES],
             Self::Bank(_) => &[NEGATIVE_BALANCES],
-            Self::Transactions(_) => &[DURABILITY],
         }
+    }
+
+    /// Whether [`STALE_READS`] would accept a history whose last read lacks a confirmed write.
+    pub(super) fn can_waive_durability(self, options: &BTreeSet<&str>) -> bool {
+        use Isolation::{ReadCommitted, Serializable, Snapshot};
+        matches!(self, Self::Transactions(ReadCommitted | Snapshot | Serializable))
+            && !options.contains(STALE_READS)
     }
 
     pub(super) fn oracle(self, options: &BTreeSet<&str>) -> Box<dyn Oracle> {
@@ -102,7 +108,7 @@ impl Kind {
             )),
             Self::Transactions(isolation) => {
                 let lists = Transactions::<Scalar, Scalar>::new(isolation);
-                Box::new(set(lists, has(DURABILITY), Transactions::require_durability))
+                Box::new(set(lists, !has(STALE_READS), Transactions::require_durability))
             }
         }
     }
@@ -126,4 +132,3 @@ const STALE_READS: &str = "allow_stale_reads";
 const DUPLICATES: &str = "allow_duplicates";
 const NO_DUPLICATES: &str = "forbid_duplicates";
 const NEGATIVE_BALANCES: &str = "allow_negative_balances";
-const DURABILITY: &str = "require_durability";

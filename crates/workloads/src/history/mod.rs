@@ -27,7 +27,10 @@ use self::parts::{Finding, Part, Parts};
 /// | `sessions` | [`Sessions`](samestep_oracle::Sessions), with keys | |
 /// | `leases` | [`Leases`](samestep_oracle::Leases) | |
 /// | `bank=TOTAL` | [`Bank`](samestep_oracle::Bank) with this sum of balances | `allow_negative_balances` |
-/// | `read-committed`, `snapshot`, `strong-snapshot`, `serializable`, `strict-serializable` | [`Transactions`](samestep_oracle::Transactions) | `require_durability` |
+/// | `read-committed`, `snapshot`, `strong-snapshot`, `serializable`, `strict-serializable` | [`Transactions`](samestep_oracle::Transactions) | `allow_stale_reads` |
+///
+/// The checkers of transactions [require durability](samestep_oracle::Transactions::require_durability), unless
+/// `allow_stale_reads` is on.
 ///
 /// ```
 /// use samestep_workloads::Checker;
@@ -56,11 +59,12 @@ impl Checker {
         self.kind.name()
     }
 
-    /// Turns on an option. It has the name and the effect of a method of the checker in `samestep-oracle`.
+    /// Turns on an option. Most have the name and the effect of a method of the checker in `samestep-oracle`.
     pub fn with_option(mut self, option: &str) -> Result<Self, ParseCheckerError> {
         let (name, known) = (self.kind.name(), self.kind.options());
         let Some(option) = known.iter().find(|known| **known == option) else {
             let message = match known {
+                _ if option == "require_durability" => format!("{option:?} is the default: remove it"),
                 [] => format!("{name} has no options: remove {option:?}"),
                 _ => format!("{option:?} is no option of {name}: use {}", known.join(" or ")),
             };
@@ -96,7 +100,12 @@ impl Checker {
     }
 
     fn part(&self, name: Option<String>) -> Part {
-        Part { name, has_sessions: self.kind == Kind::Sessions, oracle: self.kind.oracle(&self.options) }
+        Part {
+            name,
+            has_sessions: self.kind == Kind::Sessions,
+            can_waive_durability: self.kind.can_waive_durability(&self.options),
+            oracle: self.kind.oracle(&self.options),
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use samestep_oracle::jepsen::ReadError;
-use samestep_oracle::{CallId, CheckError, Violation};
+use samestep_oracle::{Anomaly, CallId, CheckError, Violation};
 use samestep_provider_traits::simulator::HistoryLine;
 use samestep_sim::command::Defect;
 
@@ -16,6 +16,7 @@ pub(super) struct Parts(pub(super) Vec<Part>);
 pub(super) struct Part {
     pub(super) name: Option<String>,
     pub(super) has_sessions: bool,
+    pub(super) can_waive_durability: bool,
     pub(super) oracle: Box<dyn Oracle>,
 }
 
@@ -132,7 +133,12 @@ impl Part {
             let index = indexes.get(usize::try_from(line - 1).ok()?)?;
             Some((*index, self.qualify(&call.to_string())))
         });
-        Defect { lines: lines.collect(), ..defect(violation.kind, &violation.to_string()) }
+        let advice = if self.can_waive_durability && violation.anomaly == Anomaly::Lost {
+            "\nif the last read may lag, as on a replica, turn on the checker's option allow_stale_reads"
+        } else {
+            ""
+        };
+        Defect { lines: lines.collect(), ..defect(violation.kind, &format!("{violation}{advice}")) }
     }
 }
 

@@ -27,9 +27,9 @@ fn a_checker_has_a_short_and_a_long_form() {
             checker("log", &["allow_stale_reads", "allow_duplicates"]),
         ),
         (
-            "{type: snapshot, require_durability: yes}",
-            "snapshot with require_durability",
-            checker("snapshot", &["require_durability"]),
+            "{type: snapshot, allow_stale_reads: yes}",
+            "snapshot with allow_stale_reads",
+            checker("snapshot", &["allow_stale_reads"]),
         ),
     ];
     for (text, description, checker) in cases {
@@ -59,6 +59,7 @@ fn mistakes_have_their_line_and_the_next_step() {
         ("checker:\n  type: magic", 3, "is no checker"),
         ("checker:\n  type: set\n  allow_duplicates: false", 4, "no option of set: use allow_stale_reads"),
         ("checker:\n  type: leases\n  \"\\e\": true", 4, "leases has no options: remove"),
+        ("checker:\n  type: snapshot\n  require_durability: true", 4, "is the default: remove it"),
         ("checker:\n  type: set\n  allow_stale_reads: 1", 4, "`true` or `false` for `allow_stale_reads`"),
         ("checker:\n  type: set\n  allow_stale_reads:", 4, "found no value"),
         ("checker: {jobs: queue}", 2, "such as `type: set`"),
