@@ -88,6 +88,26 @@ pub(super) fn history<'a>(steps: &'a [Step], path: &Path) -> Vec<&'a Step> {
     found
 }
 
+/// The index of the step that removes or empties the file that begins at `path`, and the names of that file until then.
+pub(super) fn discard(steps: &[Step], path: &Path) -> Option<(usize, Vec<PathBuf>)> {
+    let mut names = vec![path.to_owned()];
+    for (index, step) in steps.iter().enumerate() {
+        let name = names.last()?;
+        match &step.action {
+            Action::Rename { from } if name.starts_with(from) => {
+                names.push(step.path.iter().chain(name.iter().skip(from.iter().count())).collect());
+            }
+            Action::Unlink | Action::Truncate | Action::Resize(0) | Action::Rename { .. }
+                if step.path.as_os_str() == name.as_os_str() =>
+            {
+                return Some((index, names));
+            }
+            _ => {}
+        }
+    }
+    None
+}
+
 /// Whether a file gets another name after a failed write that the command has neither completed nor discarded.
 pub(super) fn renames_incomplete_file(history: &[&Step]) -> bool {
     let mut missing_ends = BTreeMap::new();

@@ -95,8 +95,11 @@ fn space_comes_back_after_the_first_error() {
     project.expect(arguments, 1, "space comes back");
     project.expect("replay sim-failures/1", 1, "space comes back");
     // If only the second update succeeds, the file is whole too.
-    project.script("save", "for it in o d; do tr $it x <data >next && sync next && mv next data || :; done");
+    let save = "code=0; for it in o d; do tr $it x <data >next && sync next && mv next data || code=1; done";
+    project.script("save", &format!("{save}; exit $code"));
     project.expect("crash ./save", 0, "the versions of data");
+    project.script("save", save);
+    project.expect("crash ./save", 3, "the command has reported success");
 }
 
 #[test]

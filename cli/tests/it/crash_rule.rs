@@ -252,6 +252,57 @@ fn a_leftover_that_misleads_the_next_run_is_no_pass() {
 }
 
 #[test]
+fn a_source_that_is_gone_before_its_copy_is_durable_is_no_pass() {
+    let project = require!(project());
+    project.write("second", "2\n");
+    // `$S` syncs its arguments, or does nothing.
+    for job in [
+        "tr a-z A-Z <log >log.up; $S log.up .; rm log",
+        "cp log log.1; $S log.1 .; : >log",
+        "mv log log.1; tr a-z A-Z <log.1 >log.up; $S log.up .; rm log.1",
+        "cat log >>data; $S data; rm log",
+        "tr a-z A-Z <log >next; sync next; mv next log.up; rm log; cat second >copy; $S copy; rm second",
+        "for it in log second; do sed s/^/-/ $it >$it.up; $S $it.up .; rm $it; done",
+    ] {
+        for (sync, code, text) in
+            [("sync", 0, "PASSED"), ("true", 3, "a file that the command has read is gone")]
+        {
+            let job = job.replace("$S", sync);
+            search(&project, &format!("[ ! -s log ] || {{ {job}; }}; {ATOMIC}"), code, text);
+        }
+    }
+    for (job, code) in [
+        // The data is only in memory for a moment.
+        ("line=$(cat log); rm log; echo $line+ >log.up; sync log.up .", 3),
+        // The copy is short on a full disk.
+        ("cat log >log.up || :; sync log.up .; rm log", 3),
+        ("echo 1 >report; rm log", 0),
+        ("cat log; echo 1 >>data; rm log", 0),
+    ] {
+        search(&project, &format!("[ ! -s log ] || {{ {job}; }}; {ATOMIC}"), code, "");
+    }
+    // The next run makes the new file again, so it has nothing of the removed one.
+    search(&project, &format!("cat log || :; echo 1 >report; rm -f log; {ATOMIC}"), 0, "PASSED");
+}
+
+#[test]
+fn success_after_a_dropped_update_is_no_pass() {
+    let project = require!(project());
+    let save = "save() { if echo $1 >next; then sync next; mv next $2; sync .; else rm -f next; $FAIL; fi; }";
+    for calls in ["save new data", "save 1 data; save 2 data", "save new pack; save new other"] {
+        for (fail, code, text) in
+            [("exit 1", 0, "PASSED"), ("true", 3, "although the command has reported success")]
+        {
+            search(&project, &format!("{}; {calls}", save.replace("$FAIL", fail)), code, text);
+        }
+    }
+    // The journal has the update, so the failed checkpoint drops nothing.
+    let store = "apply() { sort -u data journal >next && sync next && mv next data && rm journal && sync .; }
+        [ ! -e journal ] || apply; echo new >entry; sync entry; mv entry journal; sync .; apply || :";
+    search(&project, store, 0, "PASSED");
+}
+
+#[test]
 fn a_saved_error_is_no_corruption() {
     let project = require!(project());
     let save =

@@ -142,11 +142,13 @@ fn a_crash_of_a_merge_leaves_the_old_or_the_new_regression_file() {
     let project = require!(Project::copy_of("tests/golden/shards"));
     project.write("sim-regressions/compose.txt", "# An earlier line.\n");
     let samestep = env!("CARGO_BIN_EXE_samestep");
-    project.expect(
-        &format!("crash --share '{samestep}' -- sh -c '$0 merge 2.json; true' '{samestep}'"),
-        0,
-        "compose.txt",
-    );
+    // The merge exits with 1 for the failure of its shard, so the command hides the error of a full disk too.
+    for (options, code, text) in [("--without full_disk", 0, "compose.txt"), ("", 3, "has its old contents")]
+    {
+        let crash =
+            format!("crash {options} --share '{samestep}' -- sh -c '$0 merge 2.json; true' '{samestep}'");
+        project.expect(&crash, code, text);
+    }
 }
 
 /// Searches in two checkouts, and moves their results into `night` of a third.

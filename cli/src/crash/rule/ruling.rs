@@ -53,6 +53,10 @@ pub(in crate::crash) enum Gap {
     SavedWithError,
     /// The command has replaced it after a failed write, and the calls show that this version is whole.
     LaterVersion,
+    /// It is incomplete, and a file from which the command has made it is gone.
+    SourceGone,
+    /// It lacks an update after a failed write, and the command has exited with 0.
+    Dropped,
 }
 
 /// The kinds of wrong contents, which a reader tends to treat differently.
@@ -85,7 +89,7 @@ impl Gap {
     /// Whether such a file may have lost its data, so that no search can pass. The file had these `old` contents.
     pub(in crate::crash) const fn forbids_pass(self, old: Option<&FileState>) -> bool {
         match self {
-            Self::Overwritten => true,
+            Self::Overwritten | Self::SourceGone | Self::Dropped => true,
             Self::Rebuilt | Self::Varies | Self::SavedWithError => {
                 matches!(old, Some(FileState::File { len: 1.., .. }))
             }
@@ -104,6 +108,14 @@ impl Gap {
             Self::Overwritten => format!(
                 "the files that a crash can destroy, and that the next run overwrites without reading them: {files}. \
                  That is harmless for a lock or a backup, but loses any other data in them"
+            ),
+            Self::SourceGone => format!(
+                "the files that a crash can leave incomplete after the command has discarded a file that it has read: \
+                 {files}. If they have its data, fsync them and their directory first"
+            ),
+            Self::Dropped => format!(
+                "the files whose update the command drops on a full disk before it exits with 0: {files}. \
+                 That is harmless for a cache, but any other command must report the error"
             ),
             Self::Commits => format!(
                 "the versions of {files} between the command's transactions. Use --check to test their contents"

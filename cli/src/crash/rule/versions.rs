@@ -45,9 +45,10 @@ pub(super) fn gap_of_version(scene: &Scene<'_>, path: &Path) -> Option<Gap> {
         (FileState::File { len, .. }, Some(FileState::File { len: whole, .. })) => len == *whole,
         (_, new) => new.is_some(),
     };
+    let has_succeeded = scene.aftermath.run.exit_code == Some(0);
     if fill.failures.is_some() && (has_skipped || has_usual_length) {
-        Some(Gap::LaterVersion)
+        Some(if has_skipped && has_succeeded { Gap::Dropped } else { Gap::LaterVersion })
     } else {
-        (scene.aftermath.run.exit_code != Some(0)).then_some(Gap::SavedWithError)
+        (!has_succeeded).then_some(Gap::SavedWithError)
     }
 }

@@ -17,6 +17,7 @@ use crate::crash::mistake::Evidence;
 use crate::crash::node::NoVerdict;
 use crate::crash::points::Crash;
 use crate::crash::rule;
+use crate::crash::rule::losses::{Source, lost_copy};
 use crate::crash::rule::ruling::{Form, Gap, Harm, Ruling};
 use crate::crash::scene::{Scene, Suspect};
 
@@ -25,8 +26,12 @@ pub(super) struct Comparison {
     /// The files that a next run has repaired in some state.
     pub(super) repaired: BTreeSet<PathBuf>,
     /// The first file with a gap that forbids a pass, and the crash that has shown it.
-    pub(super) doubtful: Option<(PathBuf, Crash)>,
+    pub(super) doubtful: Option<(PathBuf, Crash, Gap)>,
     pub(super) gaps: BTreeMap<Gap, BTreeSet<PathBuf>>,
+    /// The files whose data the command moves into others.
+    pub(super) sources: Vec<Source>,
+    /// The digests of the whole directory in the states whose copies of those were compared.
+    copied: BTreeSet<u64>,
     /// By the digest of the compared files.
     seen: BTreeMap<(Fault, u64), Seen>,
     /// The digests of the whole directory in the states that had a file to judge.
@@ -90,6 +95,7 @@ impl Results<'_> {
         (crash, step, plan): (Crash, usize, Plan),
         intact: &CrashState,
     ) -> Result<(), NoVerdict> {
+        self.compare_copies(walk, (crash, step, plan))?;
         let (baseline, fault, state) = (self.baseline, crash.fault(), walk.state_of(COMPARED, plan));
         let lost_count = state.files.iter().zip(&intact.files).filter(|(left, seen)| left != seen).count();
         // Any later state of ext4 is a better example than one of the POSIX model.
@@ -158,6 +164,28 @@ impl Results<'_> {
         Ok(())
     }
 
+    /// Whether the search can still pass. A loss that only forbids a pass needs no search otherwise.
+    pub(super) fn is_spotless(&self) -> bool {
+        self.causes.list.is_empty() && self.comparison.doubtful.is_none()
+    }
+
+    fn compare_copies(
+        &mut self,
+        walk: &mut Walk<'_>,
+        (crash, step, plan): (Crash, usize, Plan),
+    ) -> Result<(), NoVerdict> {
+        if self.is_spotless()
+            && self.comparison.sources.first().is_some_and(|source| source.step <= step)
+            && self.comparison.copied.insert(walk.state_of(DIRECTORY, plan).digest)
+        {
+            let scene = Scene::of_kill(self.baseline, walk, step).with_plan(walk, crash, plan);
+            if let Some((path, gap)) = lost_copy(&scene, &self.judge.node, &self.comparison.sources)? {
+                self.add_gap(crash, gap, path);
+            }
+        }
+        Ok(())
+    }
+
     /// Judges the wrong `paths` after a full disk. A worker does that with the results from the start of its batch.
     pub(super) fn judge_full_disk(
         &self,
@@ -205,7 +233,7 @@ impl Results<'_> {
     /// Notes that the rule cannot judge a file after this crash.
     pub(super) fn add_gap(&mut self, crash: Crash, gap: Gap, path: PathBuf) {
         if gap.forbids_pass(self.baseline.old.get(&path)) {
-            self.comparison.doubtful.get_or_insert_with(|| (path.clone(), crash));
+            self.comparison.doubtful.get_or_insert_with(|| (path.clone(), crash, gap));
         }
         self.comparison.gaps.entry(gap).or_default().insert(path);
     }
@@ -264,6 +292,11 @@ const fn runs_max(gap: Gap) -> Option<usize> {
     match gap {
         Gap::Append { is_read: false } => Some(3),
         Gap::Append { is_read: true } | Gap::Commits | Gap::Varies => Some(32),
-        Gap::Rebuilt | Gap::Overwritten | Gap::SavedWithError | Gap::LaterVersion => None,
+        Gap::Rebuilt
+        | Gap::Overwritten
+        | Gap::SavedWithError
+        | Gap::LaterVersion
+        | Gap::SourceGone
+        | Gap::Dropped => None,
     }
 }

@@ -19,6 +19,7 @@ use crate::crash::baseline::Baseline;
 use crate::crash::calls;
 use crate::crash::judge::{Coverage, Rejection};
 use crate::crash::node::{Aftermath, NoVerdict, Space, Symptom, is_past};
+use crate::crash::rule::losses::{dropped_updates, lost_copy};
 use crate::crash::rule::ruling::Gap;
 use crate::crash::rule::versions::unknown_and_wrong_files;
 use crate::crash::scene::{Scene, Suspect};
@@ -41,8 +42,8 @@ pub(super) enum Outcome {
         /// The first files that may have failed it.
         suspects: Vec<Suspect>,
     },
-    /// The files that have neither their old nor their new contents.
-    Compared { unknown: Vec<(PathBuf, Gap)>, wrong: Vec<Wrong> },
+    /// The files that have neither their old nor their new contents, and the `losses` in the others.
+    Compared { unknown: Vec<(PathBuf, Gap)>, losses: Vec<(PathBuf, Gap)>, wrong: Vec<Wrong> },
     /// A detector has reported a bug in the command.
     Detected(Symptom),
 }
@@ -134,7 +135,16 @@ impl Trials<'_> {
         let scene = Scene::of_full_disk(self.baseline, fill, aftermath);
         if self.baseline.check.is_none() {
             let (unknown, wrong) = unknown_and_wrong_files(&scene);
-            return Ok(Outcome::Compared { unknown, wrong: self.results.judge_full_disk(&scene, &wrong)? });
+            let (node, mut losses) = (&self.results.judge.node, Vec::new());
+            if self.results.is_spotless() {
+                losses.extend(lost_copy(&scene, node, &self.results.comparison.sources)?);
+                losses.extend(dropped_updates(&scene, node)?);
+            }
+            return Ok(Outcome::Compared {
+                unknown,
+                losses,
+                wrong: self.results.judge_full_disk(&scene, &wrong)?,
+            });
         }
         let check = self.results.judge.node.run_check(&scene.aftermath)?;
         let rejection = Rejection::of(self.baseline, &scene.aftermath, &check);

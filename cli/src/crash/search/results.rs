@@ -84,8 +84,10 @@ impl<'a> Results<'a> {
         let crash = Crash::FullDisk(fill);
         let (coverage, symptom, suspects) = match outcome {
             Outcome::Checked { coverage, symptom, suspects } => (coverage, symptom, suspects),
-            Outcome::Compared { unknown, wrong } => {
-                for (path, gap) in unknown {
+            Outcome::Compared { unknown, mut losses, wrong } => {
+                // The worker had the results from the start of its batch, whose size must change nothing.
+                losses.retain(|_| self.is_spotless());
+                for (path, gap) in unknown.into_iter().chain(losses) {
                     self.add_gap(crash, gap, path);
                 }
                 return self.take_wrong_files(crash, wrong);

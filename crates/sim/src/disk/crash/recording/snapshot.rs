@@ -27,6 +27,8 @@ pub struct Footprint {
     uses: BTreeMap<PathBuf, Use>,
     /// The files that the program has changed, replaced or removed before it has read any of their bytes.
     written_first: BTreeSet<PathBuf>,
+    /// The paths at which the program has read any file.
+    read: BTreeSet<PathBuf>,
 }
 
 /// The first use of a file that decides whether its earlier contents matter.
@@ -164,6 +166,11 @@ impl Footprint {
         self.uses.get(path) == Some(&Use::Read)
     }
 
+    /// Whether the program has read a file at this path, also one that it has put there.
+    pub fn reads_at(&self, path: &Path) -> bool {
+        self.read.contains(path)
+    }
+
     /// Whether the program has changed, replaced or removed this file before it has read any of its bytes.
     pub fn writes_first(&self, path: &Path) -> bool {
         self.written_first.contains(path)
@@ -183,6 +190,9 @@ impl Footprint {
             }
             _ => None,
         };
+        if let Some((path, Use::Read)) = used.filter(|(path, _)| !self.reads_at(path)) {
+            self.read.insert(path.to_owned());
+        }
         let written = match (request, used) {
             (_, Some((path, Use::Replaced))) => Some(path),
             (Request::Write { .. } | Request::SetLen { .. }, _) => open_path,
