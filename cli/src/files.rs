@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 
 use samestep_compose::{Project, Selection};
-use samestep_sim::command::{Note, NoteKind, Output, read_text, replace_file, with_temporary_file};
+use samestep_sim::command::{
+    Note, NoteKind, Output, create_private, read_text, replace_file, with_temporary_file,
+};
 use serde_json::{Value, json};
 
 use crate::Result;
@@ -177,12 +179,12 @@ impl Files {
     }
 }
 
-/// Creates a directory for failures, unless it exists. Git ignores a new one, because logs can have secrets.
+/// Creates a directory for failures, unless it exists. A new one is private and Git ignores it, because it has the user's data.
 pub(crate) fn create_for_failures(directory: &Path) -> std::io::Result<()> {
     if directory.is_dir() {
         return Ok(());
     }
-    fs::create_dir_all(directory)?;
+    create_private(directory)?;
     fs::write(directory.join(".gitignore"), "# Samestep has created this directory.\n*\n")
 }
 

@@ -1,7 +1,7 @@
 //! The variables of a search: the mask that keeps their values out of all results, and their record in a failure's directory.
 //!
 //! The process has one mask. Each text passes it on its way to a terminal or a report, in `terminal::printable` or in
-//! [`masked_json`]. So a new message or format is masked unless it opts out, as logs do.
+//! [`masked_json`]. So a new message or format is masked unless it opts out, as the logs on a terminal do.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -49,14 +49,14 @@ fn mask_strings(value: &mut Value, mask: &Mask) {
 
 /// An object with the fingerprint of each variable, or `null` if it is unset.
 pub(crate) fn record(variables: &Variables) -> Value {
-    variables.iter().map(|(name, value)| (name.clone(), fingerprint(value.as_deref()))).collect()
+    variables.iter().map(|(name, value)| (name.clone(), recorded(value.as_deref()))).collect()
 }
 
 /// A warning for each variable that `record` has with another value.
 pub(crate) fn changes(record: &Value, variables: &Variables) -> Vec<String> {
     let describe = |(name, value): (&String, &Option<String>)| {
         let change = match (record.get(name)?, fingerprint(value.as_deref())) {
-            (before, now) if *before == now => return None,
+            (before, now) if *before == now || before.is_boolean() && !now.is_null() => return None,
             (Value::Null, _) => "is set, and was not set in the search",
             (_, Value::Null) => "is not set, and was set in the search",
             _ => "has another value than in the search",
@@ -66,11 +66,18 @@ pub(crate) fn changes(record: &Value, variables: &Variables) -> Vec<String> {
     variables.iter().filter_map(describe).collect()
 }
 
-/// The low half of the CRC-32. A value may be a secret, and 16 bits do not identify it.
+/// A fingerprint would single out a short password in a dictionary, so the record says only that it is set.
+fn recorded(value: Option<&str>) -> Value {
+    let is_guessable = value.is_some_and(|it| it.len() < GUESSABLE_BYTES && mask().apply(it) != it);
+    if is_guessable { true.into() } else { fingerprint(value) }
+}
+
+/// The low half of the CRC-32. A value may be a secret, and 16 bits do not identify a long one.
 fn fingerprint(value: Option<&str>) -> Value {
     value.map(|value| crc32fast::hash(value.as_bytes()) & 0xffff).into()
 }
 
+const GUESSABLE_BYTES: usize = 12;
 static MASK: OnceLock<Mask> = OnceLock::new();
 /// A merge or a replay needs these values as they are. None has the output of a program, apart from the masked `regression`.
 const KEYS_FOR_TOOLS: &str =

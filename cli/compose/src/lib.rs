@@ -28,6 +28,7 @@ use samestep_sim::command::{Mask, Snapshots};
 #[doc(hidden)]
 pub use crate::file::Selection;
 #[doc(hidden)]
+pub use crate::output::secret_values::{add_value, masked_values};
 pub use crate::output::secrets::mask_of;
 #[doc(hidden)]
 pub use crate::output::{Counts, Tally, error_in};

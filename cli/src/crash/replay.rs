@@ -40,7 +40,7 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
             format!("a later release of Samestep saved {}: upgrade to replay it", failure.display()).into()
         );
     }
-    let (subject, crash) = Subject::of_record(&record, failure)
+    let (subject, crash) = Subject::of_record(&record, failure)?
         .zip(saved["replay"].as_str().and_then(Crash::parse))
         .ok_or_else(|| {
             format!("{} is corrupt: run `samestep crash` again", failure.join(RECORD).display())

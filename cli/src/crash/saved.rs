@@ -11,11 +11,10 @@ use serde_json::Value;
 use super::baseline::Baseline;
 use super::calls;
 use super::points::{BLOCK_BYTES, Crash};
-use crate::subject::FORMAT;
 
 /// Returns the crash, and the reason why it may differ from the saved one. `saved` is the key `crash` of the record.
 pub(super) fn locate(baseline: &Baseline, saved: &Value, crash: Crash) -> (Crash, Option<&'static str>) {
-    if saved["format"] == FORMAT {
+    if saved["format"].as_u64() > Some(1) {
         return (crash, (saved["calls"] != fingerprint(baseline)).then_some(OTHER_CALLS));
     }
     let steps = baseline.steps();

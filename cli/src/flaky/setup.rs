@@ -75,7 +75,7 @@ impl Setup {
             print_changes(record.variables);
         }
         let setup = Self {
-            subject: Subject::of_record(&record.subject, failure).ok_or_else(corrupt)?,
+            subject: Subject::of_record(&record.subject, failure)?.ok_or_else(corrupt)?,
             tests: record.tests,
             omits_empty_files: record.omits_empty_files,
             delay: Duration::from_micros(record.delay_micros.into()),

@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "the command gets the variables and the date of its user")]
 
 pub(crate) mod machine;
+mod template;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -12,6 +13,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::time::{Duration, SystemTime};
 use std::{env, fs};
 
+use samestep_compose::{add_value, mask_of};
 use serde_json::{Value, json};
 
 use crate::args::RESULTS;
@@ -51,7 +53,7 @@ impl Subject {
             fs::canonicalize(".").map_err(|error| format!("cannot open the current directory: {error}"))?;
         let results = results.chain([RESULTS.into()]);
         let hidden: Vec<PathBuf> = results.map(|it| resolved(&it)).collect::<Result<_>>()?;
-        install_mask(&hidden);
+        variables::install_mask(&mask_of(&named_values(&hidden)));
         let tomorrow =
             humantime::format_rfc3339(SystemTime::now() + Duration::from_secs(24 * 3600)).to_string();
         Ok(Self {
@@ -96,6 +98,12 @@ impl Subject {
     /// The record for the failures in `output`.
     pub(crate) fn record(&self, output: &Path) -> Result<Value> {
         let texts = |paths: &[PathBuf]| paths.iter().map(|path| path.to_string_lossy()).collect::<Value>();
+        let names = named_values(&self.hidden);
+        let saved = |text: &str| template::of(text, &names, str::to_owned);
+        // The quotes of the whole command can split a value.
+        let words: Vec<Value> =
+            shlex::split(&self.command).iter().flatten().map(|word| saved(word)).collect();
+        let input = self.input.as_deref().map(latin_1).unwrap_or_default();
         Ok(json!({
             "version": 1,
             "hidden": texts(&self.hidden),
@@ -103,20 +111,33 @@ impl Subject {
                 "format": FORMAT,
                 "directory": self.directory.to_string_lossy(),
                 "output": resolved(output)?.strip_prefix(&self.directory).ok().map(Path::to_string_lossy),
-                "command": self.command,
-                "check": self.check,
+                "command": if words.iter().all(Value::is_string) { json!(self.command) } else { words.into() },
+                "check": self.check.as_deref().map(saved),
                 "shares": texts(&self.shares),
                 "mounts": texts(&self.mounts),
                 "path": self.searched,
                 "date": self.date,
-                // One character per byte.
-                "input": self.input.iter().flatten().copied().map(char::from).collect::<String>(),
+                "input": template::of(&input, &names, |value| latin_1(value.as_bytes())),
             },
         }))
     }
 
+    /// `None` if the record is corrupt. Fails if a variable is unset whose value the command needs.
+    pub(crate) fn of_record(record: &Value, failure: &Path) -> Result<Option<Self>> {
+        let mut record = record.clone();
+        let Some(saved) = record.get_mut("crash").filter(|it| it.is_object()) else { return Ok(None) };
+        if let Some(words) = saved["command"].as_array() {
+            let word = |it| Ok(template::fill(it, str::to_owned)?.map(|word| quoted(word.as_ref())));
+            let words: Option<Vec<String>> = words.iter().map(word).collect::<Result<_>>()?;
+            saved["command"] = words.map(|words| words.join(" ")).into();
+        }
+        saved["check"] = template::fill(&saved["check"], str::to_owned)?.into();
+        saved["input"] = template::fill(&saved["input"], |value| latin_1(value.as_bytes()))?.into();
+        Ok(Self::of_plain_record(&record, failure))
+    }
+
     /// The directory may have moved with the `failure`, or the failure may come from another machine.
-    pub(crate) fn of_record(record: &Value, failure: &Path) -> Option<Self> {
+    fn of_plain_record(record: &Value, failure: &Path) -> Option<Self> {
         let text = |key: &str| record["crash"][key].as_str().map(str::to_owned);
         let paths = |list: &Value| {
             list.as_array()?.iter().map(|it| it.as_str().map(PathBuf::from)).collect::<Option<Vec<_>>>()
@@ -132,13 +153,13 @@ impl Subject {
             path.strip_prefix(&recorded).map_or_else(|_| path.clone(), |rest| directory.join(rest))
         };
         let hidden: Vec<PathBuf> = paths(&record["hidden"])?.iter().map(moved).collect();
-        install_mask(&hidden);
+        variables::install_mask(&mask_of(&named_values(&hidden)));
         Some(Self {
             command: text("command")?,
             check: text("check"),
             shares: paths(&record["crash"]["shares"])?.iter().map(moved).collect(),
             mounts: paths(&record["crash"]["mounts"]).iter().flatten().map(moved).collect(),
-            unbuffers_python: record["crash"]["format"] == FORMAT,
+            unbuffers_python: record["crash"]["format"].as_u64() > Some(1),
             hidden,
             searched: env::join_paths(env::split_paths(&text("path")?).map(|it| moved(&it)))
                 .ok()?
@@ -169,13 +190,19 @@ pub(crate) fn require_program(program: &str, directory: &Path, searched: &str) -
     Err(format!("cannot find the program {:?}: {advice}", variables::mask().apply(program)).into())
 }
 
-/// The command gets all variables, so any can be a secret. Only the parts of the paths of `results` are none.
-fn install_mask(results: &[PathBuf]) {
-    let text = |it: &OsStr| it.to_string_lossy().into_owned();
-    let values: BTreeMap<_, _> = env::vars_os().map(|(name, value)| (text(&name), text(&value))).collect();
-    let is_public = |value: &str| results.iter().any(|path| path.to_string_lossy().contains(value));
-    let names = values.into_iter().filter(|(_, value)| !is_public(value)).map(|(name, value)| (value, name));
-    variables::install_mask(&samestep_compose::mask_of(&names.collect()));
+/// The name of each value. The command gets all variables, so any can be a secret, except the parts of the paths of `results`.
+fn named_values(results: &[PathBuf]) -> BTreeMap<String, String> {
+    let mut names = BTreeMap::new();
+    for (name, value) in template::environment() {
+        add_value(&mut names, &name, &value);
+    }
+    names.retain(|value, _| !results.iter().any(|path| path.to_string_lossy().contains(value)));
+    names
+}
+
+/// One character for each byte.
+fn latin_1(bytes: &[u8]) -> String {
+    bytes.iter().copied().map(char::from).collect()
 }
 
 /// Resolves the links in the part of `path` that exists.
@@ -199,5 +226,5 @@ pub(crate) fn quoted(word: &OsStr) -> String {
     if text.is_empty() { "''".to_owned() } else { text }
 }
 
-/// A record without the key `format` has format 1.
-pub(crate) const FORMAT: u64 = 2;
+/// A record without the key `format` has format 1. Since format 3, its texts can be [templates](template).
+pub(crate) const FORMAT: u64 = 3;

@@ -47,6 +47,8 @@ fn postgres_refuses_its_exported_files() {
     let report = &report[report.find("failure at").unwrap()..];
     let (_, reason) = report.split_once("FATAL:  ").or(report.split_once("PANIC:  ")).unwrap();
     let reason = reason.lines().next().unwrap();
+    // Another user reads the export, and a new directory would be private.
+    fs::create_dir(project.path("out")).unwrap();
     project.expect("replay sim-failures/1 --export out", 0, "as the crash of db left them");
     assert_refuses(
         unprivileged("postgres").args(["-D", "out/db/data", "-h", "", "-k"]).arg(project.path(".")),

@@ -1,5 +1,7 @@
 //! All commands mask the same values in all results.
 
+use std::os::unix::fs::PermissionsExt;
+
 use samestep_test_support::require;
 use serde_json::Value;
 
@@ -13,9 +15,15 @@ const COMMANDS: [(&str, &str, &[&str]); 3] = [
 ];
 const FILES: [&str; 6] =
     ["r.json", "r.xml", "r.md", "r.html", "sim-failures/1/report.txt", "sim-failures/1/report.json"];
-/// Each format escapes some character of the first. The last is short.
-const VARIABLES: [(&str, &str); 3] =
-    [("KEY", "tulip<'_\"&>harbour"), ("SLASH", "/mAdEuP7Qw3xZk9+Lr2"), ("SHORT", "elevenchars")];
+/// Each format escapes some character of the first. The third is short, and its name marks no secret.
+const VARIABLES: [(&str, &str); 5] = [
+    ("KEY", "tulip<'_\"&>harbour"),
+    ("SLASH", "/mAdEuP7Qw3xZk9+Lr2"),
+    ("SHORT", "elevenchars"),
+    ("PGPASSWORD", "Tr0ub4dor"),
+    ("URL", "pg://app:hunter2@db"),
+];
+const SECRET_PARTS: [&str; 5] = ["tulip", "harbour", "mAdEuP", "Tr0ub4dor", "hunter2"];
 
 #[test]
 fn each_command_masks_each_of_its_outputs() {
@@ -31,15 +39,57 @@ fn each_command_masks_each_of_its_outputs() {
         outputs.push(("the replay", run(&project, "replay sim-failures/1 --runs 0", 1)));
         for (name, text) in outputs {
             let text = text.replace('\\', "");
-            let shown = ["${KEY}", "${SLASH}", "elevenchars", "/usr/bin:/usr/lib"];
+            let shown = [
+                "${KEY}",
+                "${SLASH}",
+                "${PGPASSWORD}",
+                "${URL_PASSWORD}",
+                "elevenchars",
+                "/usr/bin:/usr/lib",
+            ];
             assert!(shown.iter().all(|it| text.contains(it)), "{command}, {name}: {text}");
-            assert!(
-                !["tulip", "harbour", "mAdEuP"].iter().any(|it| text.contains(it)),
-                "{command}, {name}: {text}"
-            );
+            assert!(!SECRET_PARTS.iter().any(|it| text.contains(it)), "{command}, {name}: {text}");
+        }
+        let all = read_all(&project, "sim-failures");
+        assert!(!SECRET_PARTS.iter().any(|it| all.contains(it)), "{command}: {all}");
+        let mode = |name| project.path(name).metadata().unwrap().permissions().mode() & 0o777;
+        assert_eq!(mode("sim-failures"), 0o700, "{command}");
+        if command == "crash" {
+            run(&project, "replay sim-failures/1 --export a/out", 0);
+            assert_eq!(mode("a/out"), 0o700);
         }
         assert!(run(&project, "replay sim-failures/1 --logs", 1).contains(VARIABLES[0].1), "{command}");
     }
+}
+
+#[test]
+fn a_saved_command_gets_its_secrets_from_the_replay() {
+    let project = require!(project());
+    project.write("login", r#"read -r line; [ "$1 $line" = "-phunter2 is Tr0ub4dor" ] && echo new >state"#);
+    project.write("input", "is Tr0ub4dor\n");
+    let mut search = project.command("crash -- sh login -phunter2");
+    search.envs(VARIABLES).stdin(std::fs::File::open(project.path("input")).unwrap());
+    assert_eq!(search.output().unwrap().status.code(), Some(1));
+    let all = read_all(&project, "sim-failures");
+    assert!(!SECRET_PARTS.iter().any(|it| all.contains(it)), "{all}");
+    run(&project, "replay sim-failures/1", 1);
+    project.expect("replay sim-failures/1", 2, "needs the value of URL_PASSWORD");
+}
+
+#[test]
+fn a_history_is_masked_and_stays_valid() {
+    let compose = "
+services:
+  c: {command: sh /record, volumes: ['./record:/record'], environment: [PGPASSWORD]}
+x-samestep: {clients: [c], faults: none, checker: set}";
+    let project = require!(Project::new(compose));
+    let line = r#"{\"process\":0,\"type\":\"$it\",\"f\":\"add\",\"value\":\"$PGPASSWORD\"}"#;
+    project.write("record", &format!("for it in invoke ok; do echo \"{line}\" >>$SAMESTEP_HISTORY; done"));
+    run(&project, "test --runs 1 --shrink 0", 1);
+    let history = project.read("sim-failures/1/history.jsonl");
+    let first: Value = serde_json::from_str(history.lines().next().unwrap()).unwrap();
+    assert_eq!(first["value"], "${PGPASSWORD}");
+    assert!(!read_all(&project, "sim-failures").contains("Tr0ub4dor"));
 }
 
 #[test]
@@ -82,7 +132,7 @@ fn a_proposed_entry_matches_with_and_without_its_escapes() {
 fn project() -> Result<Project, samestep_test_support::Missing> {
     let project = Project::new(COMPOSE)?;
     project.write("key.env", &format!("KEY={}", VARIABLES[0].1));
-    project.write("fail", r#"echo "Error: no $KEY or $SLASH or $SHORT in $PATHS" >&2; exit 1"#);
+    project.write("fail", r#"it=${URL%@*}; echo "Error: no $KEY or $SLASH or $SHORT in $PATHS, $PGPASSWORD ${it##*:}" >&2; exit 1"#);
     project.write("late", "mkdir up & sleep 0.05; test -d up || . ./fail");
     project.write("check", "test -s state || . ./fail");
     project.write("save", "echo new >state");
@@ -117,7 +167,7 @@ services:
     command: sh /fail
     volumes: ['./fail:/fail']
     env_file: key.env
-    environment: {SLASH: $SLASH, SHORT: $SHORT, PATHS: $PATHS}
+    environment: {SLASH: $SLASH, SHORT: $SHORT, PATHS: $PATHS, PGPASSWORD: $PGPASSWORD, URL: $URL}
 x-samestep:
   clients: [b, c]
   faults: none

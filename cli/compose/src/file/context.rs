@@ -49,10 +49,7 @@ impl Context {
     }
 
     pub(super) fn note_outside_value(&self, name: &str, value: &str) {
-        let mut values = self.outside_values.borrow_mut();
-        if !values.contains_key(value) {
-            values.insert(value.to_owned(), name.to_owned());
-        }
+        crate::add_value(&mut self.outside_values.borrow_mut(), name, value);
     }
 
     /// Whether a variable is true, as Go reads a boolean.

@@ -99,10 +99,20 @@ fn read(context: &mut Context, selection: &Selection, choice: &[usize]) -> Resul
     let separator = service::separator(context);
     let outside_values = || {
         let mut values = context.outside_values.borrow().clone();
-        // Reports need the names of the project, its files and its services.
+        // Reports need the names of the project, its files, its services and their users.
         let spelled_out = varied.iter().chain(&pinned).flat_map(|(it, _)| &it.written);
         for value in spelled_out.chain(services.iter().map(|service| &service.name)).chain([&name]) {
             values.remove(value);
+        }
+        for service in &services {
+            let variables =
+                service.environment.iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
+            let users = variables
+                .filter(|(name, value)| crate::output::secret_values::names_user(name, value))
+                .map(|(_, value)| value);
+            for user in users.chain(&service.user) {
+                values.remove(user);
+            }
         }
         values.retain(|_, name| !SELECTORS.contains(&name.as_str()));
         values

@@ -1,12 +1,14 @@
-//! Replaces the long values of a project's variables with their names. Programs print such values in their errors, and
-//! users commit and upload the messages.
+//! Replaces the secret values of a project's variables with their names. Programs print such values in their errors, and
+//! users commit and upload the messages. Any long value counts as secret, and a short one if its name says so.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use samestep_sim::command::Mask;
+
+use super::secret_values::{CHARS_MIN, is_short_secret, long_lines, masked_values, names_paths};
 
 struct Secret {
     value: String,
@@ -18,10 +20,14 @@ struct Secret {
 
 /// `names` has the name of each value.
 pub fn mask_of(names: &BTreeMap<String, String>) -> Mask {
-    // A text can be masked twice, which must not change the names in it.
-    let all_names: BTreeSet<&String> = names.values().collect();
-    let names = names.iter().filter(|(value, _)| !names_paths(value) && !all_names.contains(value));
     let mut secrets = Vec::new();
+    let names = masked_values(names);
+    let mut short: Vec<(String, String)> = (names
+        .clone()
+        .filter(|(value, name)| is_short_secret(name, value)))
+    .flat_map(|(value, name)| forms(value).into_iter().map(move |form| (form, format!("${{{name}}}"))))
+    .collect();
+    short.sort_by_key(|(value, _)| Reverse(value.len()));
     // A message has single lines, and can quote them.
     for (line, name) in names.flat_map(|(value, name)| long_lines(value).map(move |line| (line, name))) {
         secrets
@@ -31,12 +37,15 @@ pub fn mask_of(names: &BTreeMap<String, String>) -> Mask {
     secrets.sort_by_key(|it| Reverse(it.value.len()));
     Mask(Some(Arc::new(move |text| {
         let whole = secrets.iter().fold(text.to_owned(), |text, it| text.replace(&it.value, &it.name));
-        secrets.iter().fold(whole, |text, it| replace_ends(&replace_starts(&text, it), &it.value, &it.name))
+        let long = secrets
+            .iter()
+            .fold(whole, |text, it| replace_ends(&replace_starts(&text, it), &it.value, &it.name));
+        short.iter().fold(long, |text, (value, name)| replace_short(&text, value, name))
     })))
 }
 
-/// A line as programs print it: unchanged, in JSON with and without other characters than ASCII, in Python's `repr`, and
-/// after the word splitting of a shell.
+/// A line as programs print it: unchanged, in JSON with and without other characters than ASCII, in Python's `repr`, in a
+/// URL, and after the word splitting of a shell.
 fn forms(line: &str) -> BTreeSet<String> {
     let quoted = serde_json::Value::from(line).to_string();
     let json = &quoted[1..quoted.len() - 1];
@@ -51,19 +60,9 @@ fn forms(line: &str) -> BTreeSet<String> {
         json.encode_utf16().map(escape).collect(),
         of_python.replace('\'', r"\'"),
         of_python,
+        utf8_percent_encode(line, RESERVED).to_string(),
         line.split_whitespace().collect::<Vec<_>>().join(" "),
     ])
-}
-
-/// The lines of a value that are long enough to be masked.
-pub(crate) fn long_lines(value: &str) -> impl Iterator<Item = &str> {
-    value.lines().filter(|line| line.chars().count() >= CHARS_MIN)
-}
-
-/// Whether a value is an existing absolute path, or a list of such paths. A key in base64 can begin with a slash too.
-pub(crate) fn names_paths(value: &str) -> bool {
-    let mut paths = value.split(':').filter(|path| !path.is_empty());
-    value.starts_with('/') && paths.all(|path| path.starts_with('/') && Path::new(path).exists())
 }
 
 impl Secret {
@@ -111,12 +110,31 @@ fn replace_ends(text: &str, value: &str, name: &str) -> String {
     result
 }
 
+/// Replaces a short `value`. A number or a very short word can be a part of another one, so it must stand alone.
+fn replace_short(text: &str, value: &str, name: &str) -> String {
+    let must_stand_alone = value.chars().count() < WORD_CHARS_MIN || value.chars().all(char::is_numeric);
+    let (mut result, mut end) = (String::new(), 0);
+    for (at, _) in text.match_indices(value) {
+        let (before, after) = (&text[..at], &text[at + value.len()..]);
+        let is_part = before.ends_with(char::is_alphanumeric) || after.starts_with(char::is_alphanumeric);
+        // A text can be masked twice, which must not change the names in it.
+        let is_in_name =
+            before.trim_end_matches(|it: char| it.is_alphanumeric() || it == '_').ends_with("${");
+        if !(must_stand_alone && is_part || is_in_name) {
+            result.extend([&text[end..at], name]);
+            end = at + value.len();
+        }
+    }
+    result + &text[end..]
+}
+
 fn common_bytes(one: impl Iterator<Item = char>, other: impl Iterator<Item = char>) -> usize {
     one.zip(other).take_while(|(one, other)| one == other).map(|(letter, _)| letter.len_utf8()).sum()
 }
 
-/// Shorter values, such as `postgres`, are also ordinary words of a message.
-const CHARS_MIN: usize = 12;
+const WORD_CHARS_MIN: usize = 6;
+/// The characters that a part of a URL must encode.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const PATH_PARTS_MAX: usize = 32;
 
 #[cfg(test)]
@@ -145,6 +163,46 @@ mod tests {
             ("'pg://app:tulip[9 chars]harbour@db/shop'", "'${URL}[9 chars]${URL}'"),
         ] {
             assert_eq!(mask.apply(text), expected);
+        }
+    }
+
+    #[test]
+    fn a_short_value_is_replaced_if_its_name_or_its_url_makes_it_a_secret() {
+        type Variables<'a> = &'a [(&'a str, &'a str)];
+        let cases: [(Variables<'_>, &str, &str); 16] = [
+            (&[("PGPASSWORD", "Tr0ub4dor")], "-pTr0ub4dor", "-p${PGPASSWORD}"),
+            (&[("A", "hunter2"), ("db_pass2", "hunter2")], "hunter2", "${db_pass2}"),
+            (&[("MYSQL_PWD", "a\"b@c1")], r#"a\"b@c1 a%22b%40c1"#, "${MYSQL_PWD} ${MYSQL_PWD}"),
+            (&[("SECRET_KEY_BASE", "tea")], "tea, steam", "${SECRET_KEY_BASE}, steam"),
+            (&[("CARD_PIN", "4711")], "4711 of 47110", "${CARD_PIN} of 47110"),
+            (&[("DB_PASSWORD", "PASSWORD")], "no PASSWORD", "no ${DB_PASSWORD}"),
+            (
+                &[("URL", "pg://app:s3%40t@db/shop")],
+                "app, s3@t, s3%40t",
+                "app, ${URL_PASSWORD}, ${URL_PASSWORD2}",
+            ),
+            (&[("URL", "redis://:hunter2@db")], "AUTH hunter2", "AUTH ${URL_PASSWORD}"),
+            (&[("DSN", "host=db password=hunter2")], "db hunter2", "db ${DSN_PASSWORD}"),
+            (&[("URL", "https://db/a?limit=many&token=ab12")], "many ab12", "many ${URL_PASSWORD}"),
+            // These are no secrets.
+            (&[("URL", "pg://shop:shop@db/a")], "shop", "shop"),
+            (&[("PGPASSWORD", "shop"), ("PGUSER", "shop")], "shop", "shop"),
+            (&[("PGPASSWORD", "postgres"), ("ALLOW_EMPTY_PASSWORD", "yes")], "postgres yes", "postgres yes"),
+            (
+                &[("KEY_COUNT", "1000"), ("MAX_TOKENS", "4096"), ("USE_KEY", "1")],
+                "1000 4096 1",
+                "1000 4096 1",
+            ),
+            (&[("KEYSPACE", "orders"), ("GIT_AUTHOR_NAME", "ann")], "orders ann", "orders ann"),
+            (&[("PASSWORD", ""), ("TOKEN", " ")], "a b", "a b"),
+        ];
+        for (variables, text, expected) in cases {
+            let mut names = std::collections::BTreeMap::new();
+            for (name, value) in variables {
+                crate::add_value(&mut names, name, value);
+            }
+            let mask = super::mask_of(&names);
+            assert_eq!([mask.apply(text), mask.apply(expected)], [expected; 2], "{variables:?}");
         }
     }
 

@@ -67,8 +67,8 @@ impl<'a> Reporter<'a> {
         }
         if has_failed && subject.input.as_ref().is_some_and(|it| !it.is_empty()) {
             report.notes.push(Warning.note(format!(
-                "each {RECORD} in {output} has the command's standard input as plain text. \
-                 Do not upload it if that input is a secret"
+                "each {RECORD} in {output} has the command's standard input as plain text, apart from the \
+                 values of variables. Do not upload it if that input has another secret"
             )));
         }
         if results.judge.coverage.has_stdout && baseline.prints_only_at_the_end() {

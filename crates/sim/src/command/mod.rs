@@ -21,7 +21,7 @@ pub use crate::kernel::fault_log::effects::Effect;
 pub use crate::report::directory::write_failure;
 pub use crate::report::html::{COLOURS, escaped as escape_html};
 pub use crate::report::output::detectors::{detector_report, ends_detector_report, has_detector_headline};
-pub use crate::report::replace::{replace_file, with_temporary_file};
+pub use crate::report::replace::{create_private, replace_file, with_temporary_file};
 pub use crate::report::words::delay_text;
 pub use crate::report::{ExportedDisk, Shortfalls, prepare_export, write_entries};
 pub use crate::run::inspection::Inspection;

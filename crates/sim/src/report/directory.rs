@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use crate::report::counted;
-use crate::report::replace::replace_file;
+use crate::report::replace::{create_private, replace_file};
 use crate::report::words::file_name;
 
 /// The directory of one test. It has a numbered subdirectory per failure.
@@ -78,7 +78,7 @@ impl FailureDirectory {
 
     /// Creates the subdirectory with the lowest free number. Concurrent searches never get the same one.
     pub(crate) fn create_next(&self) -> io::Result<PathBuf> {
-        fs::create_dir_all(&self.path)?;
+        create_private(&self.path)?;
         let mut number = 1_u64;
         loop {
             let path = self.path.join(format!("{}{number}", self.prefix));

@@ -161,23 +161,24 @@ impl<'a> Explanation<'a> {
         self.masked(&text)
     }
 
-    /// The files beside `report.txt`.
+    /// The files beside `report.txt`. Users upload them, so they are masked too.
     pub(crate) fn attachments(&self, line: &str, command: &str) -> Vec<(String, String)> {
+        let mask = &self.outcome.report.diagnostics.mask;
         let logs: Vec<String> =
             file_names(&self.outcome.nodes).iter().map(|name| format!("{name}.log")).collect();
         let mut files = vec![
             ("report.json".to_owned(), format!("{:#}\n", self.json(line, command, &logs))),
-            ("timeline.html".to_owned(), self.timeline.to_html()),
+            ("timeline.html".to_owned(), super::html::page(&self.timeline, mask)),
         ];
         for (node, name) in (0..).map(NodeId).zip(logs) {
-            files.push((name, self.outputs.get(&node).map(NodeOutput::log).unwrap_or_default()));
+            files.push((name, mask.apply(&self.outputs.get(&node).map(NodeOutput::log).unwrap_or_default())));
         }
         let history = &self.outcome.report.diagnostics.history;
         let stem =
             |part: Option<&String>| part.map_or_else(|| "history".to_owned(), |it| format!("history-{it}"));
         let stems: Vec<String> = history.iter().map(|(part, _)| stem(part.as_ref())).collect();
         for (name, (_, text)) in file_names(&stems).iter().zip(history) {
-            files.push((format!("{name}.jsonl"), text.clone()));
+            files.push((format!("{name}.jsonl"), mask.json_lines(text)));
         }
         files
     }

@@ -30,13 +30,13 @@ pub struct Shortfalls {
     pub unowned: Vec<(PathBuf, (u32, u32))>,
 }
 
-/// Creates `directory` if it is missing.
+/// Creates `directory` for this user alone, if it is missing.
 ///
 /// # Errors
 ///
 /// If it cannot be created or read, or if it is not empty.
 pub fn prepare_export(directory: &Path) -> io::Result<()> {
-    fs::create_dir_all(directory)?;
+    super::replace::create_private(directory)?;
     match fs::read_dir(directory)?.next() {
         None => Ok(()),
         Some(_) => Err(io::Error::other("the directory is not empty: remove it, or name another one")),

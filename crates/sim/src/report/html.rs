@@ -2,18 +2,19 @@
 
 use serde_json::{Value, json};
 
+use crate::failure::mask::Mask;
 use crate::report::Timeline;
 use crate::report::mark::{Kind, Mark};
 use crate::report::output::readable;
 
 /// Implements [`Timeline::to_html`].
-pub(super) fn page(timeline: &Timeline) -> String {
+pub(super) fn page(timeline: &Timeline, mask: &Mask) -> String {
     let mut marks = timeline.marks();
     let total = marks.len();
     marks.retain(|mark| mark.kind != Kind::Timer && mark.text != "polled");
     let left_out = marks.len().saturating_sub(MARKS_MAX);
     drop_oldest(&mut marks, left_out, timeline);
-    let data = json!({
+    let mut data = json!({
         "title": timeline.title,
         "seed": timeline.seed.to_string(),
         "end": timeline.end.as_nanos(),
@@ -25,6 +26,9 @@ pub(super) fn page(timeline: &Timeline) -> String {
         "calls": timeline.cited_calls,
         "marks": marks.iter().map(row).collect::<Vec<_>>(),
     });
+    for key in ["story", "calls", "marks"] {
+        mask.json(&mut data[key]);
+    }
     // Each sequence that could end the script element begins with `<`.
     let data = data.to_string().replace('<', "\\u003c");
     let title = escaped(&timeline.title);

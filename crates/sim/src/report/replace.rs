@@ -1,8 +1,18 @@
-//! Replaces a file so that a kill or a power cut leaves its old or its new contents.
+//! Creates the directories of results, and replaces a file so that a kill or a power cut leaves its old or its new contents.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
+
+/// Creates a directory for a user's data that only this user can enter. An existing one keeps its mode, and new ancestors
+/// get the usual one.
+pub fn create_private(directory: &Path) -> io::Result<()> {
+    directory.parent().map_or(Ok(()), fs::create_dir_all)?;
+    let mut builder = fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder.recursive(true).create(directory)
+}
 
 /// Writes and syncs a new file, and renames it. If this fails, such as on a full disk, leaves no other file.
 ///

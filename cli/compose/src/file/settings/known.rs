@@ -8,7 +8,8 @@ use crate::file::context::Context;
 use crate::file::error::Result;
 use crate::file::node::Node;
 use crate::file::{interpolation, keys};
-use crate::output::secrets::{long_lines, mask_of, names_paths};
+use crate::output::secret_values::{is_secret, names_paths};
+use crate::output::secrets::mask_of;
 
 /// `names` has the name of each value from outside of the file.
 pub(in crate::file) fn read(
@@ -27,7 +28,7 @@ pub(in crate::file) fn read(
     }
     // By name, its text in an entry, and the path that a message has instead on this machine.
     let mut kept = BTreeMap::<&str, (String, Option<&str>)>::new();
-    for (value, name) in names.iter().filter(|(value, _)| long_lines(value).next().is_some()) {
+    for (value, name) in names.iter().filter(|(value, name)| is_secret(name, value)) {
         let (_, path) = kept.entry(name).or_insert((format!("${{{name}}}"), Some(value)));
         *path = path.filter(|_| names_paths(value));
     }

@@ -73,7 +73,7 @@ impl Cache {
     /// Other processes see the old file or the new one. If two threads write at once, the checksum notices.
     fn replace(&self, bytes: &[u8]) -> io::Result<()> {
         let temporary = self.path.with_extension(process::id().to_string());
-        fs::create_dir_all(self.binary.with_file_name(DIRECTORY))?;
+        crate::report::replace::create_private(&self.binary.with_file_name(DIRECTORY))?;
         let written = fs::write(&temporary, bytes).and_then(|()| fs::rename(&temporary, &self.path));
         written.inspect_err(|_| drop(fs::remove_file(&temporary)))
     }
