@@ -15,7 +15,7 @@ pub(crate) fn note(text: &str) {
     let _closed = writeln!(io::stderr(), "{}", printable(text.trim_end()));
 }
 
-/// Prints a line of a log. Logs show all that a program has written, so they alone are not masked.
+/// Prints a line of a log. A replay shows all that a program has written, so these lines alone are not masked.
 pub(crate) fn print_unmasked(text: &str) {
     let _closed = writeln!(io::stdout(), "{}", escaped(text.trim_end()));
 }

@@ -190,6 +190,11 @@ pub(crate) fn require_program(program: &str, directory: &Path, searched: &str) -
     Err(format!("cannot find the program {:?}: {advice}", variables::mask().apply(program)).into())
 }
 
+/// Masks the values of this process's variables in a text.
+pub(crate) fn without_secrets(text: &str) -> String {
+    mask_of(&named_values(&[])).apply(text)
+}
+
 /// The name of each value. The command gets all variables, so any can be a secret, except the parts of the paths of `results`.
 fn named_values(results: &[PathBuf]) -> BTreeMap<String, String> {
     let mut names = BTreeMap::new();

@@ -5,7 +5,7 @@ use samestep_test_support::require;
 use crate::project::Project;
 
 #[test]
-fn only_logs_have_the_values_of_variables() {
+fn no_result_has_the_values_of_variables() {
     let compose = "services:
   b: {command: sleep 1}
   c: {command: sh -c 'echo $MODE $URL $$S3_KEY failed; exit 1', env_file: c.env}
@@ -16,7 +16,10 @@ x-samestep:\n  clients: [b, c]\n  faults: none\n  vary: {MODE: [a-very-long-mode
     let command =
         format!("test -v --runs 1 --shrink 0 {}", FORMATS.map(|it| format!("--report {it}")).join(" "));
     let text = project.expect(&command, 1, "a-very-long-mode-1 ${URL} ${S3_KEY} failed");
-    assert!(!text.contains("tulip") && project.read("sim-failures/1/c.log").contains("tulip"), "{text}");
+    assert!(
+        !text.contains("tulip") && project.read("sim-failures/1/c.log").contains("${URL} ${S3_KEY}"),
+        "{text}"
+    );
     assert!(project.read("sim-failures/.gitignore").ends_with("\n*\n"));
     let others = ["sim-regressions/compose.txt", "sim-failures/1/report.txt", "sim-failures/1/report.json"];
     for name in FORMATS.iter().chain(&others) {

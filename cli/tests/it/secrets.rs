@@ -93,6 +93,21 @@ x-samestep: {clients: [c], faults: none, checker: set}";
 }
 
 #[test]
+fn the_reports_of_a_check_are_masked() {
+    let project = require!(project());
+    project.write("print", r#"echo "$KEY $PGPASSWORD $TZ""#);
+    let reports = ["r.json", "r.xml", "r.html", "r.txt"];
+    let options = reports.map(|name| format!("--report {name}")).join(" ");
+    run(&project, &format!("check --native --iterations 2 {options} -- sh print"), 1);
+    for text in reports.map(|name| project.read(name)) {
+        assert!(
+            text.contains("${KEY} ${PGPASSWORD}") && !SECRET_PARTS.iter().any(|it| text.contains(it)),
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn an_error_before_the_search_is_masked() {
     let project = require!(project());
     let text = run(&project, "crash -- sh fail", 2);

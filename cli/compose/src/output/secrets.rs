@@ -45,7 +45,7 @@ pub fn mask_of(names: &BTreeMap<String, String>) -> Mask {
 }
 
 /// A line as programs print it: unchanged, in JSON with and without other characters than ASCII, in Python's `repr`, in a
-/// URL, and after the word splitting of a shell.
+/// URL, in XML, and after the word splitting of a shell.
 fn forms(line: &str) -> BTreeSet<String> {
     let quoted = serde_json::Value::from(line).to_string();
     let json = &quoted[1..quoted.len() - 1];
@@ -54,7 +54,9 @@ fn forms(line: &str) -> BTreeSet<String> {
         _ => format!("\\u{unit:04x}"),
     };
     let of_python = line.replace('\\', r"\\").replace('\t', r"\t");
+    let of_xml = line.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;");
     BTreeSet::from([
+        of_xml,
         line.to_owned(),
         json.to_owned(),
         json.encode_utf16().map(escape).collect(),

@@ -5,6 +5,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::sync::OnceLock;
 
 use crate::report::{Judged, html, json, junit_cases, text};
 
@@ -31,6 +32,12 @@ impl ReportFile {
             Format::Json => json::render(judged),
             Format::Junit => junit_cases::render(judged),
             Format::Text => text::render(judged),
+        };
+        // A merge needs the true transcripts for their digests.
+        let is_for_merge = self.format == Format::Json && judged.record.shard.is_some();
+        let rendered = match MASK.get().filter(|_| !is_for_merge) {
+            Some(mask) => mask(&rendered),
+            None => rendered,
         };
         let dir = self.path.parent().unwrap_or(Path::new(""));
         let write = || {
@@ -69,3 +76,6 @@ pub(crate) struct WriteReportError {
     path: PathBuf,
     source: io::Error,
 }
+
+/// Replaces the secrets in a report, which users upload. Only the program `samestep` knows any.
+pub(crate) static MASK: OnceLock<fn(&str) -> String> = OnceLock::new();

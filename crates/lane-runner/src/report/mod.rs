@@ -14,6 +14,8 @@ use std::time::Duration;
 
 use samestep_replay_traits::{Expectation, Seed};
 
+#[cfg(feature = "__program")]
+pub(crate) use crate::report::file::MASK;
 pub(crate) use crate::report::file::ReportFile;
 pub(crate) use crate::report::text::{headline, kept_path, layout_note};
 
