@@ -3,9 +3,11 @@
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{FutureExt, select};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use samestep_durable_kv::store::Store;
 use samestep_durable_kv::{Error, connection};
 use samestep_provider_traits::{
@@ -24,7 +26,7 @@ pub(crate) struct Options {
     /// Number of shards, each with a thread and a log; a directory keeps the number of its first start
     #[arg(long, default_value = "1")]
     shards: std::num::NonZeroUsize,
-    /// Size of each file of a log, and the least garbage that starts a compaction
+    /// Size of each file of a log, and the least garbage that starts a compaction; each shard reserves two
     #[arg(long, default_value_t = 16 << 20)]
     segment_bytes: u64,
 }
@@ -55,30 +57,55 @@ async fn run_shard(shard: Shard, options: Options) -> Result<(), Error> {
     if shard.number() == 0 {
         let listener = part.world.network().bind(options.listen).await;
         let listener = listener.map_err(|error| format!("cannot listen on {}: {error}", options.listen))?;
+        let clients_max = clients_max(shard.count())?;
         println!("listening on {}", listener.local_addr()?);
-        drop(part.world.task().spawn("accept", accept(listener, Rc::clone(&part), parts)));
+        drop(part.world.task().spawn("accept", accept(listener, clients_max, Rc::clone(&part), parts)));
     }
     let other_shard_ends = shard.ended_shard().map(|_| Ok(()));
     select(pin!(part.store.maintain()), pin!(other_shard_ends)).await.factor_first().0
 }
 
+/// Raises the limit of open files, and returns the part of it that the shards and their logs do not need.
+fn clients_max(shard_count: usize) -> Result<usize, Error> {
+    let hard = getrlimit(Resource::Nofile).maximum;
+    let _may_be_refused = setrlimit(Resource::Nofile, Rlimit { current: hard, maximum: hard });
+    let limit = usize::try_from(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))?;
+    let needed = 32 * (1 + shard_count);
+    let spare = limit.checked_sub(needed).filter(|spare| *spare > 0);
+    Ok(spare
+        .ok_or(format!("the limit of open files is {limit}: raise it above {needed}, or use fewer shards"))?)
+}
+
 /// Moves each new connection to the next shard.
-async fn accept(listener: impl TcpListener, own: Rc<Part>, parts: Sharded<Part>) {
+async fn accept(listener: impl TcpListener, clients_max: usize, own: Rc<Part>, parts: Sharded<Part>) {
+    // Each client has a clone.
+    let seats = Arc::new(());
     for target in (0..own.shard.count()).cycle() {
         let Ok((stream, _)) = listener.accept().await else {
-            // For example, the process has no free descriptor until a client leaves.
+            // For example, the system has no free descriptor for a moment.
             own.world.time().sleep(Duration::from_millis(100)).await;
             continue;
         };
+        if Arc::strong_count(&seats) > clients_max {
+            let _may_have_left = stream.write_all("-ERR max number of clients reached\r\n").await;
+            let _frees_the_descriptor = stream.close().await;
+            continue;
+        }
         let Some((socket, _nothing_was_read)) = stream.detach().await else { continue };
-        let all = parts.clone();
-        let start =
-            async |part: Rc<Part>| drop(part.world.task().spawn("client", serve(socket, part.clone(), all)));
+        let (all, seat) = (parts.clone(), Arc::clone(&seats));
+        let start = async |part: Rc<Part>| {
+            drop(part.world.task().spawn("client", serve(socket, seat, part.clone(), all)));
+        };
         let _fails_only_at_the_end = parts.invoke_on(target, start).await;
     }
 }
 
-async fn serve(socket: std::net::TcpStream, own: Rc<Part>, parts: Sharded<Part>) -> Result<(), Error> {
+async fn serve(
+    socket: std::net::TcpStream,
+    _seat: Arc<()>,
+    own: Rc<Part>,
+    parts: Sharded<Part>,
+) -> Result<(), Error> {
     let execute = async |owner, commands| {
         if owner == own.shard.number() {
             return own.store.execute(commands).await;

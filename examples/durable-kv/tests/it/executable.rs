@@ -88,6 +88,68 @@ fn a_pipeline_is_answered_in_order_until_a_request_is_refused() {
     assert_eq!(client.call(&["GET", "missing"]).unwrap(), "_");
 }
 
+/// Both directions have far more bytes than the buffers of the sockets.
+#[test]
+fn a_client_may_send_a_long_pipeline_before_it_reads() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let (mut client, value) = (server.connect(), "x".repeat(100_000));
+    client.call(&["SET", "key", &value]).unwrap();
+    let pair = [request(&["GET", "key"]), request(&["ECHO", &value])].concat();
+    client.0.get_mut().write_all(&pair.repeat(400)).unwrap();
+    assert!((0..800).all(|_| client.reply().unwrap() == value));
+
+    let mut endless = std::iter::repeat_with(|| client.0.get_mut().write_all(&pair));
+    let error =
+        endless.by_ref().take(4000).find_map(Result::err).expect("the server must end the connection");
+    assert_ne!(error.kind(), io::ErrorKind::WouldBlock);
+}
+
+/// The requests of redis-cli, redis-py, ioredis and go-redis, from their connect to their close.
+#[test]
+fn the_requests_that_clients_send_by_themselves_are_answered() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let mut client = server.connect();
+    assert!(client.call(&["info"]).unwrap().contains("loading:0"));
+    client.0.get_mut().write_all(b"\r\n").unwrap();
+    for (words, expected) in [
+        ("ECHO end", "end"),
+        ("CLIENT SETNAME shop", "+OK"),
+        ("client setinfo LIB-NAME ioredis", "+OK"),
+        ("SELECT 0", "+OK"),
+        ("SELECT 1", "-ERR"),
+        ("HELLO 3 AUTH user password", "-ERR"),
+        ("MULTI", "+OK"),
+        ("SET key 1", "-ERR"),
+        ("EXEC", "-EXECABORT"),
+        ("GET key", "$-1"),
+        ("QUIT", "+OK"),
+    ] {
+        let reply = client.call(&words.split(' ').collect::<Vec<_>>()).unwrap();
+        assert_eq!(reply.split(' ').next(), Some(expected), "{words}");
+    }
+    assert_eq!(client.reply().unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+}
+
+#[test]
+fn idle_clients_leave_descriptors_for_the_logs() {
+    let dir = tempfile::tempdir().unwrap();
+    let (plain, mut limited) = (command(dir.path(), "2"), Command::new("sh"));
+    limited
+        .args(["-c", r#"ulimit -n 128 && exec "$@""#, "sh"])
+        .arg(plain.get_program())
+        .args(plain.get_args());
+    let server = Server::of(limited);
+    let mut clients: Vec<_> = (0..150).map(|_| server.connect()).collect();
+    assert_eq!(clients[149].reply().unwrap(), "-ERR max number of clients reached");
+    for key in 0..50 {
+        assert_eq!(clients[0].call(&["SET", &key.to_string(), &"x".repeat(4000)]).unwrap(), "+OK");
+    }
+    clients.clear();
+    wait_until("a new client is served", || server.connect().call(&["PING"]).is_ok_and(|it| it == "+PONG"));
+}
+
 #[test]
 fn a_directory_is_refused_with_another_number_of_shards_or_a_second_server() {
     let dir = tempfile::tempdir().unwrap();
@@ -97,7 +159,7 @@ fn a_directory_is_refused_with_another_number_of_shards_or_a_second_server() {
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && error.contains(expected), "{error}");
     }
-    assert_eq!(dir.path().read_dir().unwrap().count(), 2);
+    assert_eq!(dir.path().read_dir().unwrap().count(), 4, "two logs and their reserves");
 }
 
 fn command(dir: &Path, shards: &str) -> Command {
@@ -114,8 +176,11 @@ struct Server {
 
 impl Server {
     fn start(dir: &Path) -> Self {
-        let (mut child, mut line) =
-            (command(dir, "2").stdout(Stdio::piped()).spawn().unwrap(), String::new());
+        Self::of(command(dir, "2"))
+    }
+
+    fn of(mut command: Command) -> Self {
+        let (mut child, mut line) = (command.stdout(Stdio::piped()).spawn().unwrap(), String::new());
         BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
         Self { child, address: line.trim().strip_prefix("listening on ").unwrap().to_owned() }
     }
@@ -123,6 +188,7 @@ impl Server {
     fn connect(&self) -> Client {
         let stream = TcpStream::connect(&self.address).unwrap();
         stream.set_read_timeout(Some(HANG_TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(HANG_TIMEOUT)).unwrap();
         Client(BufReader::new(stream))
     }
 }

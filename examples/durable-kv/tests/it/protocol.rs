@@ -27,8 +27,12 @@ fn each_wrong_byte_of_the_framing_is_refused() {
             let mut changed = whole.clone();
             changed[position] = byte;
             let outcome = parse(&mut &changed[..]);
-            // A digit can make another valid request, or the start of one.
-            assert!(byte.is_ascii_digit() || matches!(outcome, Err(NoRequest::Refused(_))), "{changed:?}");
+            // A digit can make another valid request, or the start of one. Another first byte can make a line of words.
+            let is_line = position == 0 && matches!(outcome, Ok(Request::Answered(_)));
+            assert!(
+                byte.is_ascii_digit() || is_line || matches!(outcome, Err(NoRequest::Refused(_))),
+                "{changed:?}"
+            );
         }
     }
 }
@@ -60,5 +64,15 @@ fn no_command_of_a_transaction_runs() {
             matches!(parsed.expect("the connection must stay open"), Request::Command(_))
         });
         assert_eq!(runs, [false, false, false, false, true]);
+    }
+}
+
+#[test]
+fn a_line_of_words_is_a_request_unless_it_has_quotes_or_is_http() {
+    assert!(matches!(parse(&mut &b"set  key 1\r\n"[..]), Ok(Request::Command(set)) if set.key() == b"key"));
+    assert!(matches!(parse(&mut &b"\r\n"[..]), Ok(Request::Answered(""))));
+    assert!(matches!(parse(&mut &b"PING\r"[..]), Err(NoRequest::Incomplete)));
+    for line in ["SET key \"a\"\n", "POST / HTTP/1.1\r\n", "GET /a HTTP/1.1\r\n", &"a".repeat(1 << 20)] {
+        assert!(matches!(parse(&mut line.as_bytes()), Err(NoRequest::Refused(_))), "{line:.20}");
     }
 }

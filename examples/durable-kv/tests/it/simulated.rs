@@ -1,6 +1,7 @@
 //! The stores and the protocol on a simulated node. Clients record their history, while faults cut the power and the
 //! network.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -107,6 +108,7 @@ async fn pipeline(
             b":0\r\n" | b":1\r\n" => (0, Some(RegisterOutcome::Done)),
             b"$-1\r" => (1, Some(RegisterOutcome::Value(None))),
             b"$300" => (304, None),
+            b"-ERR" => return Err("the disk has refused the write".into()),
             other => panic!("unexpected reply {}", other.escape_ascii()),
         };
         let (read, rest) = stream.read_exact(vec![0; rest_len]).await;
@@ -118,32 +120,88 @@ async fn pipeline(
     Ok(())
 }
 
+/// A client fills the disk, and a map in the test knows the confirmed values. The store restarts after each refusal.
 #[test]
-fn no_reply_shows_a_write_that_a_full_disk_has_refused() {
+fn a_full_disk_refuses_only_writes_until_keys_are_deleted() {
+    for seed in 0..8 {
+        let world = SimWorld::new_with_seed(seed);
+        let providers = world.providers(world.add_node("server", [10, 0, 0, 1].into()));
+        world.configure_storage(
+            world.nodes()[0],
+            &StorageConfiguration::default().capacity_bytes(1_500_000 + 41_000 * seed),
+        );
+        run(&world, async move {
+            let mut confirmed = BTreeMap::new();
+            for restart in 0..4_u8 {
+                let store = Store::open(&providers, 0, 1, 128 << 10).await.unwrap();
+                let call = async |kind, key: u32, value: &[u8]| {
+                    store
+                        .execute(vec![Command::new(kind, &key.to_le_bytes(), value)])
+                        .await
+                        .unwrap()
+                        .remove(0)
+                };
+                let client = async {
+                    // The last round begins on a full disk, and must get room from its deletions.
+                    for key in confirmed.clone().into_keys().filter(|key| restart == 3 && key % 4 > 0) {
+                        assert!(matches!(call(DELETE, key, b"").await, Reply::Deleted(true)));
+                        confirmed.remove(&key);
+                        providers.time().sleep(Duration::from_millis(100)).await;
+                    }
+                    let (mut refusals, mut accepted) = (0, 0);
+                    while refusals < 50 {
+                        let (key, value) = (providers.random().random_range(0..1000), vec![refusals; 9000]);
+                        if matches!(call(SET, key, &value).await, Reply::Done) {
+                            confirmed.insert(key, value);
+                            accepted += 1;
+                        } else {
+                            refusals += 1;
+                            providers.time().sleep(Duration::from_millis(100)).await;
+                        }
+                    }
+                    assert!(
+                        accepted > 30 || matches!(restart, 1 | 2),
+                        "{accepted} writes after restart {restart}"
+                    );
+                    for key in 0..1000 {
+                        let reply = call(GET, key, b"").await;
+                        assert!(
+                            matches!(reply, Reply::Value(it) if it.as_deref() == confirmed.get(&key).map(Vec::as_slice))
+                        );
+                    }
+                    Ok(())
+                };
+                select(pin!(client), pin!(store.maintain())).await.factor_first().0.unwrap();
+                drop(store);
+                providers.time().sleep(Duration::from_secs(1)).await;
+            }
+        });
+    }
+}
+
+/// The disk has room for three times the live data, of which one half never changes.
+#[test]
+fn compaction_keeps_up_with_many_pipelines() {
     let world = SimWorld::new_with_seed(1);
     let providers = world.providers(world.add_node("server", [10, 0, 0, 1].into()));
-    let node = world.nodes()[0];
-    let store = Rc::new(run(&world, async move { open(&providers, 0, 1).await.unwrap() }));
-    world.configure_storage(node, &StorageConfiguration::default().capacity_bytes(0));
-    let set = |store: Rc<Store<_>>, len| async move {
-        store.execute(vec![Command::new(SET, b"key", &vec![0; len])]).await
-    };
-    // This write needs a new segment. Its task starts it, and does not see it fail.
-    let (mut refused, reader) = (Box::pin(set(Rc::clone(&store), 20_000)), Rc::clone(&store));
-    let refused =
-        run(&world, async move { (&mut refused).now_or_never().is_none().then_some(refused) }).unwrap();
-    let mut read = world
-        .spawn(Some(node), "get", async move { reader.execute(vec![Command::new(GET, b"key", b"")]).await });
-    assert!(world.block_on(&mut read).is_none(), "a read must wait for the write that it shows");
-
-    world.configure_storage(node, &StorageConfiguration::default());
-    assert!(
-        run(&world, set(Rc::clone(&store), 1)).is_err(),
-        "a later write must not confirm the refused one"
-    );
-    assert!(world.block_on(&mut read).unwrap().unwrap().is_err());
-    assert!(run(&world, refused).is_err());
-    assert!(run(&world, async move { store.maintain().await }).is_err());
+    world.configure_storage(world.nodes()[0], &StorageConfiguration::default().capacity_bytes(6_300_000));
+    run(&world, async move {
+        let store = Store::open(&providers, 0, 1, 64 << 10).await.unwrap();
+        let set = |key: u32| Command::new(SET, &key.to_le_bytes(), &[7; 1000]);
+        for first in (0..2000).step_by(16) {
+            store.execute((first..first + 16).map(set).collect()).await.unwrap();
+        }
+        let client = async |client: u32| {
+            for round in 0..60 {
+                let replies =
+                    store.execute((0..16).map(|at| set((client * 61 + round * 16 + at) % 1000)).collect());
+                assert!(replies.await?.iter().all(|reply| matches!(reply, Reply::Done)), "round {round}");
+            }
+            Ok(())
+        };
+        let clients = try_join_all((0..20).map(client)).map(|all| all.map(drop));
+        select(pin!(clients), pin!(store.maintain())).await.factor_first().0.unwrap();
+    });
 }
 
 #[test]
@@ -157,7 +215,7 @@ fn compaction_bounds_the_log_and_keeps_each_key() {
             store
                 .execute((0..400).map(|number| Command::new(SET, &key(number), &[1; 400])).collect())
                 .await?;
-            // Removals move keys in the map, while compactions of several steps pass over it.
+            // Keys are removed while compactions of several steps pass over them.
             for round in 0..200 {
                 let overwrites = (0..10).map(|_| Command::new(SET, b"hot", &[2; 1000]));
                 store
