@@ -26,6 +26,12 @@ pub trait TaskProvider: Clone + 'static {
     fn yield_to_io(&self) -> impl Future<Output = ()> + use<Self> {
         self.yield_now()
     }
+
+    /// The time since some fixed moment, for a library that has no [`TimeProvider`](crate::TimeProvider) and measures
+    /// its own speed. The result of a program must not depend on it. The default returns `None`.
+    fn clock_now(&self) -> Option<std::time::Duration> {
+        None
+    }
 }
 
 /// Handle to a task. Awaiting it returns the task's output. Dropping it detaches the task, which keeps running.

@@ -37,6 +37,13 @@ impl TaskProvider for TokioTaskProvider {
         TokioJoinHandle { task: spawn_named(name.to_owned(), Box::pin(future)) }
     }
 
+    fn clock_now(&self) -> Option<std::time::Duration> {
+        thread_local! {
+            static START: tokio::time::Instant = tokio::time::Instant::now();
+        }
+        Some(START.with(tokio::time::Instant::elapsed))
+    }
+
     fn yield_now(&self) -> impl Future<Output = ()> + use<> {
         tokio::task::yield_now()
     }

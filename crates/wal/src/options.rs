@@ -272,7 +272,7 @@ impl CommitPolicy {
     }
 }
 
-/// A callback that reports slow syncs of a [`Wal`](crate::Wal). [`AsyncWal`](crate::AsyncWal) never calls it.
+/// A callback that reports slow syncs. [`AsyncWal`](crate::AsyncWal) never calls it.
 #[derive(Clone)]
 pub struct SlowSync {
     /// Syncs that take at least this long are reported.

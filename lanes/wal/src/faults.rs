@@ -81,7 +81,10 @@ fn process_death(context: &LaneContext, transcript: &mut Transcript, deaths: u32
             // The process dies again during recovery. The next recovery has no faults.
             let again = seed.fork("again").get() % 12;
             let dying = Faulty::new(StdDisk::new(&dir), Counted::Changes, again, Fault::Dies);
-            drop(Wal::open_on(dying, options()));
+            let crash = dying.trigger();
+            let opened = Wal::open_on(dying, options());
+            crash();
+            drop(opened);
             Wal::open(&dir, options()).map_err(chain)
         };
         if run_into_fault("process-death", disk, at, transcript, recover)? {

@@ -50,6 +50,12 @@ impl<D: Disk> Faulty<D> {
         let plan = Arc::clone(&self.plan);
         move || lock(&plan).has_struck
     }
+
+    /// Returns a function that lets the fault strike at once. A log on a dead disk is dropped without being closed.
+    pub(super) fn trigger(&self) -> impl Fn() + use<D> {
+        let plan = Arc::clone(&self.plan);
+        move || lock(&plan).has_struck = true
+    }
 }
 
 impl<D: Disk> Disk for Faulty<D> {

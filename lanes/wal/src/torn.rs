@@ -5,8 +5,9 @@ use std::os::unix::fs::FileExt;
 
 use samestep_lanes_scenario::{Random, Scenario};
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
-use samestep_wal::{CommitPolicy, Disk, FileName, OpenError, Options, TailModel, Wal};
+use samestep_wal::{CommitPolicy, Disk, FileName, OpenError, Options, StdDisk, TailModel, Wal};
 
+use super::faulty::{Counted, Fault, Faulty};
 use super::image::Image;
 use super::{LOG_ID, append, names, record_contents};
 
@@ -45,7 +46,10 @@ fn options() -> Options {
 }
 
 /// Appends entries and syncs them, calls `synced`, appends more without a sync, and crashes.
-fn write_and_crash<D: Disk>(mut wal: Wal<D>, synced: impl FnOnce()) -> Result<(), LaneError> {
+fn write_and_crash(disk: impl Disk + Send + 'static, synced: impl FnOnce()) -> Result<(), LaneError> {
+    let disk = Faulty::new(disk, Counted::Changes, u64::MAX, Fault::Dies);
+    let crash = disk.trigger();
+    let (mut wal, _) = Wal::open_on(disk, options())?;
     for index in 1..=SYNCED {
         append(&mut wal, index, 1, format!("entry {index} of the torn log").as_bytes())?;
     }
@@ -55,13 +59,14 @@ fn write_and_crash<D: Disk>(mut wal: Wal<D>, synced: impl FnOnce()) -> Result<()
         append(&mut wal, index, 1, format!("entry {index} of the torn log").as_bytes())?;
     }
     wal.flush()?;
+    crash();
     Ok(())
 }
 
 fn torn_tail_images(transcript: &mut Transcript, step: usize) -> Result<(), LaneError> {
     let image = Image::default();
     let mut synced_end = 0;
-    write_and_crash(Wal::open_on(image.handle(), options())?.0, || {
+    write_and_crash(image.handle(), || {
         synced_end = image.newest_segment().map_or(0, |newest| end_of(&image.bytes(newest)));
     })?;
     let newest = image.newest_segment().ok_or_else(|| LaneError::failed("there is no segment"))?;
@@ -138,7 +143,7 @@ fn end_of(bytes: &[u8]) -> usize {
 fn torn_tail_file(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
     for number in 0..5 {
         let dir = context.scratch().join(format!("log-{number}"));
-        write_and_crash(Wal::open(&dir, options())?.0, || {})?;
+        write_and_crash(StdDisk::new(&dir), || {})?;
         let newest = names(&dir)?.iter().filter_map(|name| FileName::parse(name)).filter(is_segment).max();
         let path = dir.join(newest.ok_or_else(|| LaneError::failed("there is no segment"))?.to_string());
         let bytes = fs::read(&path)?;

@@ -45,7 +45,9 @@ fn used_hidden_name<'a>(tree: &'a Tree, package: &Package, edge: &Edge) -> Optio
 fn hidden_names(source: &Source) -> impl Iterator<Item = &str> {
     let is_hidden = |tokens: &&[Token]| matches!(tokens, [doc, _, hidden, ..] if doc.is_word("doc") && hidden.is_word("hidden"));
     suffixes(source).filter(is_hidden).flat_map(|tokens| {
-        let start = tokens.iter().position(|token| token.is_word("pub") || token.is_word("fn"));
+        // A hidden variant has neither word before the end of its enum.
+        let mut block = tokens.iter().take_while(|token| token.text != Text::Sign('}'));
+        let start = block.position(|token| token.is_word("pub") || token.is_word("fn"));
         let item = &tokens[start.unwrap_or(tokens.len())..];
         if item.get(1).is_some_and(|token| token.is_word("use")) {
             let ends_path = |pair: &&[Token]| matches!(pair[1].text, Text::Sign(',' | '}' | ';'));

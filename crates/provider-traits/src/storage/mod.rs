@@ -83,6 +83,12 @@ pub trait StorageProvider: Clone + 'static {
     /// The metadata of the file or directory at `path`.
     fn metadata(&self, path: &Path) -> impl Future<Output = io::Result<Metadata>> + use<Self>;
 
+    /// Like [`Self::metadata`], but cheap enough to follow each sync. Only the kind, the length and the id must be set,
+    /// and they may come from a cache. The default calls [`Self::metadata`].
+    fn look_up(&self, path: &Path) -> impl Future<Output = io::Result<Metadata>> + use<Self> {
+        self.metadata(path)
+    }
+
     /// Makes the entries of the directory at `path` durable: all creations, renames and removals so far.
     fn sync_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<Self>;
 

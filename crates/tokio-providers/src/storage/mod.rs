@@ -106,6 +106,21 @@ impl StorageProvider for TokioStorageProvider {
         self.at(path, Root::metadata)
     }
 
+    /// Asks the kernel's caches at once, without a blocking thread.
+    fn look_up(&self, path: &Path) -> impl Future<Output = io::Result<Metadata>> + use<> {
+        let (storage, path) = (self.clone(), relative_path(path));
+        async move {
+            let path = budget::charge_error(path).await?;
+            match storage.root.look_up(&path) {
+                Some(found) => {
+                    std::future::poll_fn(budget::poll_spend).await;
+                    Ok(found)
+                }
+                None => storage.metadata(&path).await,
+            }
+        }
+    }
+
     fn sync_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         self.at(path, |root, path| {
             match root.open(path, OFlags::RDONLY | OFlags::DIRECTORY)?.sync_all() {

@@ -305,6 +305,10 @@ impl TaskProvider for UringTasks {
         })
     }
 
+    fn clock_now(&self) -> Option<Duration> {
+        Some(self.0.now())
+    }
+
     /// Yields until the next turn of the event loop, which does not sleep.
     fn yield_to_io(&self) -> impl Future<Output = ()> + use<> {
         let mut core = Some(Rc::clone(&self.0));

@@ -1,6 +1,6 @@
 //! A follower that waits for new entries without blocking.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::Mutex;
 use std::task::{Context, Poll, Waker};
@@ -14,6 +14,7 @@ use crate::blocking::truncation_chain::TruncationChain;
 use crate::disk::Disk;
 use crate::disk::std_fs::StdDisk;
 use crate::error::{Error, FollowError, ReadError, SyncError};
+use crate::log::commit::watchers::Watchers;
 use crate::record::Entry;
 
 /// Returns the durable entries of a log in order, and waits for new ones. Created by [`SendWal::follow`].
@@ -29,6 +30,8 @@ pub struct SendFollower<D: Disk + Send + 'static = StdDisk> {
     buffer: VecDeque<Entry>,
     /// The truncations that were not taken into account yet.
     truncations: TruncationChain,
+    /// [`Changes`] may have its waker, under the index `next`.
+    has_waker: bool,
 }
 
 /// Counts the calls that may have changed a log, and wakes its followers.
@@ -39,7 +42,7 @@ pub(super) struct Changes(Mutex<Waiters>);
 struct Waiters {
     count: u64,
     next_id: u64,
-    wakers: BTreeMap<u64, Waker>,
+    watchers: Watchers,
 }
 
 impl<D: Disk + Send + 'static> SendFollower<D> {
@@ -49,7 +52,7 @@ impl<D: Disk + Send + 'static> SendFollower<D> {
         waiters.next_id += 1;
         let id = waiters.next_id;
         drop(waiters);
-        Self { wal, id, start: from, next: from, buffer: VecDeque::new(), truncations }
+        Self { wal, id, start: from, next: from, buffer: VecDeque::new(), truncations, has_waker: false }
     }
 
     /// Returns the next entry, once it is durable. If the future is dropped, no entry is skipped.
@@ -65,7 +68,11 @@ impl<D: Disk + Send + 'static> SendFollower<D> {
             let count = lock(&self.wal.parts().1.0).count;
             self.check_truncations()?;
             if let Some(entry) = self.buffer.pop_front() {
+                self.forget_waker();
                 self.next = Index::new(entry.index.get() + 1);
+                if self.buffer.is_empty() {
+                    self.buffer = VecDeque::new();
+                }
                 return Ok(entry);
             }
             let (log, changes) = self.wal.parts();
@@ -75,12 +82,13 @@ impl<D: Disk + Send + 'static> SendFollower<D> {
                 ticket.await?;
             } else if next >= durable_next {
                 streak::end();
+                self.has_waker = true;
                 // A forked child returns the error in the next round.
                 let poll = |context: &mut Context<'_>| {
                     if log.is_inherited() {
                         Poll::Ready(())
                     } else {
-                        changes.poll_after(count, self.id, context)
+                        changes.poll_after(count, next, self.id, context)
                     }
                 };
                 poll_fn(poll).await;
@@ -102,39 +110,48 @@ impl<D: Disk + Send + 'static> SendFollower<D> {
         let newest = self.wal.parts().0.truncations();
         let from = self.truncations.iter().min().unwrap_or(self.next).max(self.start);
         self.truncations = newest;
-        self.buffer.clear();
+        self.buffer = VecDeque::new();
+        self.forget_waker();
         if from >= self.next {
             return Ok(());
         }
         self.next = from;
         Err(FollowError::Truncated { from })
     }
+
+    /// Removes the waker that a dropped call may have left.
+    fn forget_waker(&mut self) {
+        if std::mem::take(&mut self.has_waker) {
+            let _waker = lock(&self.wal.parts().1.0).watchers.remove(self.next, self.id);
+        }
+    }
 }
 
 impl<D: Disk + Send + 'static> Drop for SendFollower<D> {
     fn drop(&mut self) {
-        let (log, changes) = self.wal.parts();
-        if !log.is_inherited() {
-            let _waker = lock(&changes.0).wakers.remove(&self.id);
+        if !self.wal.parts().0.is_inherited() {
+            self.forget_waker();
         }
     }
 }
 
 impl Changes {
-    pub(super) fn notify(&self) {
+    /// Wakes the followers that a call has concerned. The argument is the result of `Wal::progress` after the call.
+    pub(super) fn notify(&self, (next, truncations): (Index, Option<u64>)) {
         let mut waiters = lock(&self.0);
         waiters.count += 1;
-        let wakers = std::mem::take(&mut waiters.wakers);
+        let wakers: Vec<Waker> = waiters.watchers.take_due(next, truncations).collect();
         drop(waiters);
-        wakers.into_values().for_each(Waker::wake);
+        wakers.into_iter().for_each(Waker::wake);
     }
 
-    fn poll_after(&self, count: u64, id: u64, context: &Context<'_>) -> Poll<()> {
+    fn poll_after(&self, count: u64, index: Index, id: u64, context: &Context<'_>) -> Poll<()> {
         let mut waiters = lock(&self.0);
         if waiters.count != count {
             return Poll::Ready(());
         }
-        waiters.wakers.insert(id, context.waker().clone());
+        let _replaced = waiters.watchers.insert(index, id, context.waker().clone());
+        drop(waiters);
         Poll::Pending
     }
 }

@@ -3,13 +3,14 @@
 use std::fmt;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use samestep_replay_traits::Index;
 
 use crate::adapters::send_follower::{Changes, SendFollower};
-use crate::adapters::worker::{Call, Worker};
+use crate::adapters::worker::{Call, Worker, lock};
 use crate::blocking::Wal;
+use crate::blocking::closing::Closing;
 use crate::disk::Disk;
 use crate::disk::std_fs::StdDisk;
 use crate::error::{AppendError, Error, Failure, OpenError, PruneError, ReadError, SyncError};
@@ -26,7 +27,8 @@ use crate::recovery::report::RecoveryReport;
 /// appends share syncs. If a future is dropped, its change happens wholly or not at all.
 ///
 /// Clones are handles to the same log. Each reports [the loss of a ticket's record](crate::guide::durability#tickets)
-/// once. Dropping the last one waits for the calls in progress, and then for the drop of the [`Wal`].
+/// once. Dropping the last one returns at once, and the log's own thread
+/// [closes the log](crate::guide::durability#close-or-drop).
 ///
 /// ```
 /// use samestep_wal::{Index, LogId, Options, SendWal};
@@ -48,15 +50,26 @@ use crate::recovery::report::RecoveryReport;
 /// # }
 /// ```
 pub struct SendWal<D: Disk = StdDisk> {
-    shared: Arc<Shared>,
-    /// Each clone has its own handle, which reports the loss of a ticket's record once.
+    /// Each clone has its own handle, which reports the loss of a ticket's record once. It is dropped before `shared`.
     wal: Arc<Wal<D>>,
+    shared: Arc<Shared>,
 }
 
 struct Shared {
     writes: Worker,
-    reads: Worker,
+    reads: Option<Worker>,
     changes: Arc<Changes>,
+    /// Owns a handle of the log, so that no caller's thread drops the last one.
+    keeper: Mutex<Option<Box<dyn Send>>>,
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        let (reads, keeper) = (self.reads.take(), lock(&self.keeper).take());
+        let closing = Closing::begin();
+        // The drop of `reads` waits for a read in progress, which also has a handle.
+        self.writes.finish_with(move || drop((reads, keeper, closing)));
+    }
 }
 
 impl<D: Disk> Clone for SendWal<D> {
@@ -97,9 +110,12 @@ impl<D: Disk + Send + 'static> SendWal<D> {
             Worker::start(name).map_err(|source| OpenError::Disk(no_thread(source)))
         };
         let (writes, reads) = (start("samestep-wal-write")?, start("samestep-wal-read")?);
-        let (wal, report) = writes.call(|| Wal::open_on(disk, options)).await??;
-        let shared = Arc::new(Shared { writes, reads, changes: Arc::default() });
-        Ok((Self { shared, wal: Arc::new(wal) }, report))
+        // If this future is dropped, the drop of `shared` does not wait for the open either.
+        let keeper = Mutex::new(None);
+        let shared = Arc::new(Shared { writes, reads: Some(reads), changes: Arc::default(), keeper });
+        let (wal, report) = shared.writes.call(|| Wal::open_on(disk, options)).await??;
+        *lock(&shared.keeper) = Some(Box::new(wal.clone()));
+        Ok((Self { wal: Arc::new(wal), shared }, report))
     }
 
     /// Like [`Wal::append`].
@@ -154,19 +170,22 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         self.try_run(move |wal| wal.prune_through(index)).await
     }
 
-    /// Like [`Wal::entries`].
+    /// Like [`Wal::entries`]. If appends of the range are in flight, waits until they are durable.
     ///
     /// # Errors
     ///
     /// See [`ReadError`].
     pub async fn entries(&self, range: Range<Index>, bytes_max: u64) -> Result<Vec<Entry>, ReadError> {
-        self.read(move |wal| wal.entries(range, bytes_max)).await?
+        self.read(move |wal| wal.entries_as(range, bytes_max, true)).await?
     }
 
-    /// Returns a follower of the durable entries from `from` on.
+    /// Returns a follower of the durable entries that begins at `from`, or at the oldest entry if `from` is 0.
     pub fn follow(&self, from: Index) -> SendFollower<D> {
         // A follower never syncs, so it must not take the report of a loss from the next clone.
-        SendFollower::new(Self { shared: Arc::clone(&self.shared), wal: Arc::clone(&self.wal) }, from)
+        SendFollower::new(
+            Self { shared: Arc::clone(&self.shared), wal: Arc::clone(&self.wal) },
+            self.wal.start_of(from),
+        )
     }
 
     /// Like [`Wal::state`].
@@ -221,7 +240,7 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         let (wal, changes) = (Arc::clone(&self.wal), Arc::clone(&self.shared.changes));
         self.shared.writes.call(move || {
             let output = call(&wal);
-            changes.notify();
+            changes.notify(wal.progress());
             output
         })
     }
@@ -231,7 +250,7 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         call: impl FnOnce(&Wal<D>) -> T + Send + 'static,
     ) -> Call<T> {
         let wal = Arc::clone(&self.wal);
-        self.shared.reads.call(move || call(&wal))
+        self.shared.reads.as_ref().expect("only `drop` takes the thread").call(move || call(&wal))
     }
 
     pub(super) fn parts(&self) -> (&Wal<D>, &Changes) {

@@ -15,8 +15,14 @@ use crate::error::Failure;
 /// Dropping it waits for the call in progress.
 #[derive(Debug)]
 pub(super) struct Worker {
-    running: Option<(mpsc::Sender<Weak<dyn Job>>, Thread)>,
+    running: Option<(mpsc::Sender<Message>, Thread)>,
     owner: OwnerProcess,
+}
+
+enum Message {
+    Call(Weak<dyn Job>),
+    /// Work without a future, which cannot be cancelled.
+    Last(Box<dyn FnOnce() + Send>),
 }
 
 /// The result of a call. If it is dropped before the call starts, the call does not run. It fails only in a forked
@@ -38,9 +44,15 @@ trait Job: Send + Sync {
 
 impl Worker {
     pub(super) fn start(name: &str) -> io::Result<Self> {
-        let (sender, jobs) = mpsc::channel::<Weak<dyn Job>>();
-        let thread =
-            Thread::spawn(name, move || jobs.iter().filter_map(|job| job.upgrade()).for_each(Job::run))?;
+        let (sender, messages) = mpsc::channel();
+        let thread = Thread::spawn(name, move || {
+            for message in messages {
+                match message {
+                    Message::Call(job) => job.upgrade().into_iter().for_each(Job::run),
+                    Message::Last(work) => work(),
+                }
+            }
+        })?;
         Ok(Self { running: Some((sender, thread)), owner: OwnerProcess::current() })
     }
 
@@ -50,9 +62,18 @@ impl Worker {
         if self.owner.check().is_ok() {
             let (sender, _) = self.running.as_ref().expect("only `drop` takes the sender");
             let job: Weak<Mutex<Slot<T>>> = Arc::downgrade(&slot);
-            sender.send(job).expect("the thread must run until the sender is dropped");
+            sender.send(Message::Call(job)).expect("the thread must run until the sender is dropped");
         }
         Call { slot, owner: self.owner }
+    }
+
+    /// Makes the thread run `work` after its calls, and then end. Does not wait. A forked child only drops `work`.
+    pub(super) fn finish_with(&mut self, work: impl FnOnce() + Send + 'static) {
+        if let Some((sender, _detached)) = self.running.take_if(|_| self.owner.is_current()) {
+            sender
+                .send(Message::Last(Box::new(work)))
+                .expect("the thread must run until the sender is dropped");
+        }
     }
 }
 

@@ -8,6 +8,7 @@
 use std::sync::{Arc, PoisonError, TryLockError};
 use std::{io, mem};
 
+use crate::blocking::closing::Closing;
 use crate::blocking::group_commit::Shared;
 use crate::blocking::preallocate;
 use crate::blocking::sync::{Mutex, Thread};
@@ -32,6 +33,8 @@ pub(crate) struct WalInner<D: Disk> {
     pub(crate) removals: Mutex<()>,
     thread: Mutex<Option<Thread>>,
     preparer: Mutex<Option<Thread>>,
+    /// An executor's thread drops the last handle, so the background thread closes the log.
+    closes_in_background: bool,
 }
 
 /// Separate file descriptors for reading, so that a read never waits for a sync.
@@ -45,10 +48,10 @@ pub(crate) struct ReadSide<D> {
 }
 
 impl<D: Disk> WalInner<D> {
-    pub(crate) fn new(log: Log, disk: D, recoveries: u64) -> Self {
+    pub(crate) fn new(log: Log, disk: D) -> Self {
         let reads = ReadSide { disk: disk.reader(), active: None, cached: None };
         let idle_disk = Mutex::new(disk.reader());
-        let shared = Arc::new(Shared::new(log, disk, recoveries));
+        let shared = Arc::new(Shared::new(log, disk));
         Self {
             shared,
             reads: Mutex::new(reads),
@@ -56,6 +59,7 @@ impl<D: Disk> WalInner<D> {
             removals: Mutex::new(()),
             thread: Mutex::new(None),
             preparer: Mutex::new(None),
+            closes_in_background: false,
         }
     }
 
@@ -122,6 +126,12 @@ impl<D: Disk + Send + 'static> WalInner<D> {
         Ok(())
     }
 
+    /// Makes the drop of this value leave the close to the background thread, if that can run.
+    pub(crate) fn close_in_background(&mut self) {
+        let is_open = self.shared.enter().is_ok_and(|state| !state.is_closed);
+        self.closes_in_background = is_open && self.start_background().is_ok();
+    }
+
     /// Starts the thread that preallocates segments.
     pub(crate) fn start_preparer(&self) -> io::Result<()> {
         let disk = self.new_disk();
@@ -143,32 +153,18 @@ impl<D: Disk> Drop for WalInner<D> {
             }
             return;
         }
-        let is_in_background = self
-            .thread
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .as_ref()
-            .is_some_and(Thread::is_current);
+        let thread = self.thread.get_mut().unwrap_or_else(PoisonError::into_inner);
+        // If a waker has dropped the last handle, this thread may be the leader, and would wait for itself.
+        let closer = thread.take_if(|thread| self.closes_in_background || thread.is_current());
+        if closer.is_some() {
+            self.shared.lock().closing = Some(Closing::begin());
+            self.shared.stop_background();
+        }
         self.stop_background();
-        if is_in_background {
-            // A waker has dropped the last handle. This thread may be the leader, and would wait for itself.
-            self.shared.lock().background.must_write_buffer = true;
-        } else {
-            write_buffer(&self.shared);
+        if closer.is_none() {
+            let _only_close_reports_errors = self.shared.close();
         }
     }
-}
-
-/// Writes the buffer of a dropped log. Under `Interval`, also makes the sync that the interval would have made.
-fn write_buffer<D: Disk>(shared: &Shared<D>) {
-    let state = shared.lock();
-    // The sync and the flush below refuse a poisoned log too.
-    if state.check_usable().is_err() || !state.has_unsynced() {
-        return;
-    }
-    drop(state);
-    let _only_close_reports_errors =
-        if matches!(shared.policy, CommitPolicy::Interval(_)) { shared.sync() } else { shared.flush() };
 }
 
 fn run<D: Disk>(shared: &Shared<D>) {
@@ -193,9 +189,13 @@ fn run<D: Disk>(shared: &Shared<D>) {
             shared.wait_for_others(state)
         };
     }
-    let must_write_buffer = state.background.must_write_buffer;
+    let closing = state.closing.take();
+    // The close removes the preallocated file, so no operation on it may be in flight.
+    while closing.is_some() && state.log.is_preallocating() {
+        state = shared.pause(state);
+    }
     shared.pass(state);
-    if must_write_buffer {
-        write_buffer(shared);
+    if closing.is_some() {
+        let _only_close_reports_errors = shared.close();
     }
 }

@@ -6,12 +6,12 @@ use samestep_replay_traits::Index;
 
 use crate::blocking::Wal;
 use crate::blocking::background::ReadSide;
-use crate::blocking::group_commit::{Exclusive, WalState};
+use crate::blocking::group_commit::{Exclusive, Led, Shared, WalState};
 use crate::blocking::sync::MutexGuard;
 use crate::disk::Disk;
 use crate::error::{Failure, PruneError, RestartError, SyncError, TruncateError};
-use crate::log::Log;
-use crate::op::{DiskError, FileName, Op};
+use crate::log::commit::procedure::Procedure;
+use crate::op::{FileName, Op};
 
 impl<D: Disk> Wal<D> {
     /// Removes the entries from `from` on, so that the next append gets index `from`. If there are no such entries,
@@ -50,10 +50,16 @@ impl<D: Disk> Wal<D> {
     /// See [`PruneError`].
     pub fn prune_through(&self, index: Index) -> Result<(), PruneError> {
         let _removals = self.lock_removals()?;
-        match self.try_prune(index) {
-            // The removed files make space for the rest.
-            Err(Failure::NoSpace(_)) => Ok(self.try_prune(index)?),
-            result => Ok(result?),
+        let mut prune = Procedure::prune(index);
+        loop {
+            // The descriptor would keep the file in use.
+            self.inner.close_read_segment();
+            let result = self
+                .run_and_release(self.inner.shared.acquire_exclusive(Exclusive::KeepsIndices), &mut prune);
+            self.inner.close_read_segment();
+            if !prune.repeats_after(&result) {
+                return Ok(result?);
+            }
         }
     }
 
@@ -69,20 +75,14 @@ impl<D: Disk> Wal<D> {
     /// See [`RestartError`].
     pub fn restart_at(&self, first: Index) -> Result<(), RestartError> {
         let (shared, _removals) = (&self.inner.shared, self.lock_removals()?);
-        let (mut state, synced) = self.acquire_and_lead(Exclusive::MovesIndices, Log::request_sync);
-        let old = state.log.active_segment();
-        if let Err(error) = synced.map_err(RestartError::from).and_then(|()| state.log.request_restart(first))
-        {
-            drop(shared.release(state));
-            return Err(error);
-        }
-        let close_old = |state: &WalState| {
-            if state.log.active_segment() != old {
-                // An open descriptor would keep the space of the removed file.
-                let _closed = shared.disk().perform(&mut Op::Close { file: FileName::Segment(old) });
+        let (state, acquired) = shared.acquire_exclusive(Exclusive::MovesIndices);
+        match acquired.map_err(RestartError::from).and_then(|()| Procedure::restart(&state.log, first)) {
+            Ok(mut restart) => Ok(self.run_and_release((state, Ok(())), &mut restart)?),
+            Err(error) => {
+                drop(shared.release(state));
+                Err(error)
             }
-        };
-        Ok(self.prune_and_release(state, |_| Ok(()), close_old)?)
+        }
     }
 
     /// Makes all appended records durable and starts a new segment, unless the newest is empty.
@@ -92,9 +92,8 @@ impl<D: Disk> Wal<D> {
     /// See [`SyncError`].
     pub fn rotate(&self) -> Result<(), SyncError> {
         self.check_owner()?;
-        let (state, result) = self.acquire_and_lead(Exclusive::KeepsIndices, Log::request_rotate);
-        drop(self.inner.shared.release(state));
-        self.with_losses(result)
+        let acquired = self.inner.shared.acquire_exclusive(Exclusive::KeepsIndices);
+        self.with_losses(self.run_and_release(acquired, &mut Procedure::rotate()))
     }
 
     /// Makes everything durable and closes the log for all handles: their later calls fail. The files are
@@ -109,32 +108,15 @@ impl<D: Disk> Wal<D> {
 
     /// Like [`Self::close`], for a borrowed handle. A clone might not report this handle's losses.
     pub(crate) fn close_handle(&self) -> Result<(), SyncError> {
-        let (shared, _removals) = (&self.inner.shared, self.lock_removals()?);
+        let _removals = self.lock_removals()?;
         self.inner.stop_background();
-        let (mut state, mut result) = shared.acquire_exclusive(Exclusive::MovesIndices);
-        if state.is_closed {
-            drop(shared.release(state));
+        let result = self.inner.shared.close();
+        if matches!(result, Err(Failure::Closed)) {
             return Err(SyncError::Closed);
         }
-        for request in [Log::request_sync, Log::stage_close, Log::request_sync, Log::finish_close] {
-            if result.is_ok() && !state.log.is_read_only() {
-                (state, result) = shared.lead_request(state, request);
-            }
-        }
-        let segment = state.log.active_segment();
-        shared.finish_close(state);
-        {
-            let mut side = self.reads();
-            let files = side.disk.reader();
-            *side = ReadSide { disk: files, active: None, cached: None };
-        }
-        let mut disk = shared.disk();
-        for file in [FileName::Segment(segment), FileName::Meta, FileName::Lock] {
-            let mut op = Op::Close { file };
-            let outcome = disk.perform(&mut op);
-            let closed = outcome.map(drop).map_err(|error| Failure::Poisoned(DiskError::new(&op, error)));
-            result = result.and(closed);
-        }
+        let mut side = self.reads();
+        *side = ReadSide { disk: side.disk.reader(), active: None, cached: None };
+        drop(side);
         self.with_losses(result)
     }
 
@@ -163,57 +145,30 @@ impl<D: Disk> Wal<D> {
         Ok(shared.commit(state, claim, &staged?, is_durable)?)
     }
 
-    /// Takes exclusive access, runs `request`, and performs its operations. The caller must release the access.
-    fn acquire_and_lead(
-        &self,
-        kind: Exclusive,
-        request: fn(&mut Log) -> Result<(), Failure>,
-    ) -> (MutexGuard<'_, WalState>, Result<(), Failure>) {
-        let (state, acquired) = self.inner.shared.acquire_exclusive(kind);
-        self.inner.shared.lead_request(state, |log| acquired.and_then(|()| request(log)))
-    }
-
-    /// Makes everything durable, and prunes. If the disk is full, prunes the entries that are durable already.
-    fn try_prune(&self, index: Index) -> Result<(), Failure> {
+    /// Runs `procedure` with the exclusive access that was `acquired`, and ends that access.
+    fn run_and_release<'a>(&'a self, acquired: Led<'a>, procedure: &mut Procedure) -> Result<(), Failure> {
         let shared = &self.inner.shared;
-        let prune = |log: &mut Log| log.prune_through(index);
-        let (mut state, mut result) = shared.acquire_exclusive(Exclusive::KeepsIndices);
-        if result.is_ok() && state.log.must_prune_first() {
-            (state, result) = shared.lead_request(state, prune);
-        }
-        if result.is_ok() {
-            (state, result) = shared.lead_request(state, Log::request_sync);
-        }
-        if result.is_ok() {
-            return self.prune_and_release(state, prune, |_| ());
-        }
-        if let Err(Failure::NoSpace(_)) = result {
-            let pruned;
-            (state, pruned) = shared.lead_request(state, prune);
-            result = pruned.and(result);
-        }
+        let (state, result) = Shared::<D>::run_procedure(acquired, procedure, |state, procedure| {
+            if procedure.is_removing() { self.lead_and_remove(state) } else { shared.lead_all(state) }
+        });
         drop(shared.release(state));
-        self.inner.close_read_segment();
         result
     }
 
-    /// Runs `request`, which prunes segments, and ends the exclusive access. Then removes the files of these segments,
-    /// while other threads use the log. `after` is the last step with exclusive access.
-    fn prune_and_release<'a>(
-        &'a self,
-        mut state: MutexGuard<'a, WalState>,
-        request: impl FnOnce(&mut Log) -> Result<(), Failure>,
-        after: impl FnOnce(&WalState),
-    ) -> Result<(), Failure> {
-        let shared = &self.inner.shared;
+    /// Performs all operations. While it removes the files of pruned segments, other threads use the log.
+    fn lead_and_remove<'a>(&'a self, mut state: MutexGuard<'a, WalState>) -> Led<'a> {
+        let (shared, old) = (&self.inner.shared, state.log.active_segment());
         state.log.hold_removals();
-        let (mut state, result) = shared.lead_request(state, request);
-        after(&state);
-        let mut files = state.log.take_removals();
-        drop(shared.release(state));
-        if files.is_empty() {
-            return result;
+        let (mut state, result) = shared.lead_all(state);
+        if state.log.active_segment() != old {
+            // An open descriptor would keep the space of the removed file.
+            let _closed = shared.disk().perform(&mut Op::Close { file: FileName::Segment(old) });
         }
+        let mut files = state.log.take_removals();
+        if files.is_empty() {
+            return (state, result);
+        }
+        drop(shared.release(state));
         self.inner.close_read_segment();
         let mut disk = self.inner.new_disk();
         let is_gone = |file: &&FileName| match disk.perform(&mut Op::Remove { file: **file }) {
@@ -226,8 +181,7 @@ impl<D: Disk> Wal<D> {
         let (mut state, _) = shared.acquire_exclusive(Exclusive::KeepsIndices);
         state.log.finish_removals(remaining);
         let (state, synced) = shared.lead_all(state);
-        drop(shared.release(state));
-        result.and(synced)
+        (state, result.and(synced))
     }
 
     /// Waits for a call that removes files, and keeps the next one from starting.

@@ -9,7 +9,6 @@ use samestep_replay_traits::Index;
 
 use crate::blocking::background::{ReadSide, WalInner};
 use crate::blocking::group_commit::LossCursor;
-use crate::blocking::metrics::Metrics;
 use crate::blocking::sync::MutexGuard;
 use crate::blocking::ticket::Ticket;
 use crate::blocking::truncation_chain::TruncationChain;
@@ -17,19 +16,20 @@ use crate::disk::Disk;
 use crate::disk::std_fs::StdDisk;
 use crate::error::{AppendError, Failure, OpenError, SyncError};
 use crate::id::LogId;
+use crate::log::commit::metrics::Metrics;
 use crate::op::DiskError;
 use crate::options::{CommitPolicy, Options};
 use crate::read::segment_index::StateRecord;
 use crate::record::NewRecord;
 use crate::recovery::Opening;
-use crate::recovery::report::{OpenOutcome, RecoveryReport};
+use crate::recovery::report::RecoveryReport;
 
 pub(crate) mod background;
 pub(crate) mod clock;
+pub(crate) mod closing;
 pub(crate) mod group;
 pub(crate) mod group_commit;
 mod maintenance;
-pub(crate) mod metrics;
 #[expect(unsafe_code, reason = "only the caller can ensure that mapped files do not change")]
 pub(crate) mod mmap;
 pub(crate) mod parallel_replay;
@@ -54,9 +54,8 @@ pub(crate) use reads::verify_whole;
 ///
 /// [A full disk](crate::guide::durability#a-full-disk) never removes an acknowledged change from a usable log.
 ///
-/// Dropping the last handle writes the buffer, and syncs it under [`CommitPolicy::Interval`]. The drop ignores errors
-/// and does not close the log, so the next open [recovers it](crate::guide::durability#close-or-drop).
-/// To make everything durable and see whether that worked, call [`Self::close`].
+/// Dropping the last handle [closes the log](crate::guide::durability#close-or-drop), and ignores errors. To see
+/// whether everything became durable, call [`Self::close`].
 ///
 /// A log belongs to the process that opened it, so a daemon must fork first. In a forked child, each call fails with
 /// `Poisoned`, or panics if it cannot return an error. The child may clone and drop its handles.
@@ -140,20 +139,24 @@ impl<D: Disk + Send + 'static> Wal<D> {
     ///
     /// See [`OpenError`].
     pub fn open_on(mut disk: D, options: Options) -> Result<(Self, RecoveryReport), OpenError> {
-        let mut opening = Opening::new(options)?;
-        while let Some(mut op) = opening.poll_op() {
-            let outcome = disk.perform(&mut op);
-            opening.handle_completion(op, outcome)?;
-        }
-        let (log, report) = opening.finish()?;
+        let (log, report) = closing::retry_while_locked(options, |options| {
+            let mut opening = Opening::new(options)?;
+            while let Some(mut op) = opening.poll_op() {
+                let outcome = disk.perform(&mut op);
+                opening.handle_completion(op, outcome)?;
+            }
+            opening.finish()
+        })?;
         let needs_thread = matches!(log.options().commit, CommitPolicy::Interval(_));
         let prepares_segments = log.prepares_segments();
-        let recoveries = u64::from(report.outcome == OpenOutcome::Recovered);
-        let inner = Arc::new(WalInner::new(log, disk, recoveries));
+        let inner = Arc::new(WalInner::new(log, disk));
         let (state, result) = inner.shared.lead_all(inner.shared.lock());
-        let result = state.log.finish_open(result);
+        if let Err(failure) = state.log.finish_open(result) {
+            // The drop must not write to a log whose recovery is unfinished.
+            inner.shared.finish_close(state);
+            return Err(failure.into());
+        }
         drop(state);
-        result?;
         let no_thread = |source| {
             OpenError::Disk(DiskError { op: "start a thread", file: None, source: Arc::new(source) })
         };
@@ -194,9 +197,10 @@ impl<D: Disk> Wal<D> {
         {
             return Ok(index);
         }
-        let (mut state, frames, first) = self.inner.shared.stage(state, |log| log.stage(records))?;
-        state.count_appended(records);
         let is_durable = self.is_durable_on_return();
+        let (mut state, frames, first) =
+            self.inner.shared.stage(state, is_durable, |log| log.stage(records))?;
+        state.log.count_appended(records);
         let claim = state.claim_frames(frames.clone(), is_durable);
         self.inner.shared.commit(state, claim, &frames, is_durable)?;
         Ok(first)
@@ -321,7 +325,7 @@ impl<D: Disk> Wal<D> {
 
     /// Counters and histograms of the log since it was opened.
     pub fn metrics(&self) -> Metrics {
-        self.inner.shared.inspect().metrics.clone()
+        self.inner.shared.inspect().log.metrics().clone()
     }
 
     /// Whether this process is a forked child of the one that opened the log. All other calls then fail or panic.
@@ -343,13 +347,27 @@ impl<D: Disk> Wal<D> {
         self.inner.shared.inspect().truncations.clone()
     }
 
+    /// The next index, and the number of truncations unless the log is closed or poisoned.
+    pub(crate) fn progress(&self) -> (Index, Option<u64>) {
+        let state = self.inner.shared.lock();
+        (state.next_index(), state.check_usable().ok().map(|()| state.log.truncations().count()))
+    }
+
+    /// The index at which a read from `from` begins.
+    pub(crate) fn start_of(&self, from: Index) -> Index {
+        self.inner.shared.inspect().log.start_of(from)
+    }
+
     /// Returns the index after the durable entries. If entry `index` is appended but not durable, also returns a ticket
     /// that waits for it.
     pub(crate) fn durability_of(&self, index: Index) -> Result<(Index, Option<Ticket<D>>), SyncError> {
         let shared = &self.inner.shared;
         let mut state = shared.lock();
-        state.check_usable()?;
+        state.check_open()?;
         let durable_next = state.log.durable_next();
+        if index >= durable_next {
+            state.check_usable()?;
+        }
         let group =
             (durable_next..state.next_index()).contains(&index).then(|| state.newest_group(&shared.clock));
         Ok((durable_next, group.map(|group| Ticket::without_record(Arc::clone(&self.inner), group))))
@@ -362,8 +380,8 @@ impl<D: Disk> Wal<D> {
         records: &[NewRecord<'_>],
         is_revocable: bool,
     ) -> Result<Ticket<D>, AppendError> {
-        let (mut state, first, group) = self.inner.shared.stage_ticket(records)?;
-        state.count_appended(records);
+        let (mut state, first, group) = self.inner.shared.stage_ticket(records, is_revocable)?;
+        state.log.count_appended(records);
         self.inner.shared.last_loss.register_thread();
         let claim = state.claim_batch(first, is_revocable);
         let indices = first..state.next_index();
@@ -386,7 +404,8 @@ impl<D: Disk> Wal<D> {
         is_durable: bool,
     ) -> Result<(), AppendError> {
         let shared = &self.inner.shared;
-        let (mut state, frames, ()) = shared.stage(shared.enter()?, |log| log.stage_state(slot, record))?;
+        let (mut state, frames, ()) =
+            shared.stage(shared.enter()?, is_durable, |log| log.stage_state(slot, record))?;
         let claim = state.claim_frames(frames.clone(), is_durable);
         Ok(shared.commit(state, claim, &frames, is_durable)?)
     }

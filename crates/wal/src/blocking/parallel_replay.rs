@@ -18,10 +18,7 @@ use crate::read::span::Span;
 use crate::record::EntryRef;
 
 impl<D: Disk + Send> Wal<D> {
-    /// Calls `visit` with every entry from `from` on, oldest first, until `visit` returns `Break`. If `from` is pruned,
-    /// the replay starts at the oldest entry that is not pruned. Each entry is verified.
-    ///
-    /// Entries that are still in memory are first written to the file, but not synced.
+    /// Calls `visit` with the entries of [`Self::reader`] for `from`, until `visit` returns `Break`.
     ///
     /// `threads` threads read and verify one segment each, ahead of `visit`. They end before the call returns. `visit`
     /// runs on the caller's thread and gets the same entries in the same order as from [`Self::reader`]. Memory use per
@@ -37,7 +34,7 @@ impl<D: Disk + Send> Wal<D> {
         threads: NonZeroUsize,
         mut visit: impl FnMut(EntryRef<'_>) -> ControlFlow<B>,
     ) -> Result<ControlFlow<B>, ReadError> {
-        let spans = self.readable(|_| true).map(|(state, next)| state.log.spans_of(from..next))?;
+        let (spans, _) = self.spans_from(|log| log.start_of(from))?;
         let spans: Vec<Span> = spans.collect();
         let files = self.inner.new_disk();
         let pool = Pool::new(spans.len(), threads.get().saturating_mul(BYTES_AHEAD_PER_THREAD));

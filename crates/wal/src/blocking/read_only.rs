@@ -71,7 +71,7 @@ impl<D: Disk> Wal<D> {
 
     fn of_look((mut log, report): (Log, RecoveryReport), disk: D) -> (Self, RecoveryReport) {
         log.freeze();
-        (Self::from_inner(Arc::new(WalInner::new(log, disk, 0))), report)
+        (Self::from_inner(Arc::new(WalInner::new(log, disk))), report)
     }
 }
 

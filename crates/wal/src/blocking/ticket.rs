@@ -59,6 +59,8 @@ pub struct Ticket<D: Disk = StdDisk> {
     waker_slot: Option<usize>,
     /// The future is waiting, so a failure of `group` is recent.
     is_pending: bool,
+    /// Set once the ticket is polled, so that its drop is on an executor's thread.
+    on_last_drop: Option<fn(&mut WalInner<D>)>,
 }
 
 /// The next step of a ticket whose group has failed, while the log is still usable.
@@ -80,7 +82,16 @@ impl<D: Disk> Ticket<D> {
         truncations: TruncationChain,
         claim: Option<Arc<Claim>>,
     ) -> Self {
-        Self { inner, group, indices, truncations, claim, waker_slot: None, is_pending: false }
+        Self {
+            inner,
+            group,
+            indices,
+            truncations,
+            claim,
+            waker_slot: None,
+            is_pending: false,
+            on_last_drop: None,
+        }
     }
 
     /// A ticket that only waits for `group`. It has no record to withdraw.
@@ -252,6 +263,7 @@ impl<D: Disk + Send + 'static> Future for Ticket<D> {
     type Output = Result<Index, SyncError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        self.on_last_drop = Some(WalInner::close_in_background);
         ready!(streak::poll_call(context));
         let output = self.poll_output(context.waker());
         self.is_pending = output.is_pending();
@@ -259,6 +271,16 @@ impl<D: Disk + Send + 'static> Future for Ticket<D> {
             streak::end();
         }
         output
+    }
+}
+
+impl<D: Disk> Drop for Ticket<D> {
+    fn drop(&mut self) {
+        if let Some(on_last_drop) = self.on_last_drop
+            && let Some(inner) = Arc::get_mut(&mut self.inner)
+        {
+            on_last_drop(inner);
+        }
     }
 }
 

@@ -32,6 +32,15 @@ impl ForkMark {
     }
 }
 
+/// Makes a normal exit of the process call `handler`. If that is refused, the exit does not wait.
+pub(crate) fn at_exit(handler: extern "C" fn()) {
+    #[cfg(not(miri))]
+    // SAFETY: the handler is a safe function, and the C library only stores its address.
+    let _registered = unsafe { atexit(handler) };
+    #[cfg(miri)]
+    let _unsupported = handler;
+}
+
 #[cfg(not(miri))]
 extern "C" fn clear() {
     // SAFETY: the pointer is null, or valid as in `ForkMark::get`.
@@ -67,6 +76,7 @@ fn wiped_page() -> Option<*mut AtomicU64> {
 #[cfg(not(miri))]
 unsafe extern "C" {
     fn pthread_atfork(prepare: Handler, parent: Handler, child: Handler) -> std::ffi::c_int;
+    fn atexit(handler: extern "C" fn()) -> std::ffi::c_int;
 }
 
 #[cfg(not(miri))]

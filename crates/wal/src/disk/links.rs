@@ -1,105 +1,123 @@
 //! Detects that an open file was removed, replaced or truncated. Its syncs still succeed, but no later open finds its records.
 
-use std::ffi::{CStr, CString};
+use std::ffi::CStr;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 
 use rustix::fs::AtFlags;
-use rustix::io::Errno;
+use samestep_provider_traits::{FileKind, Metadata};
 
-/// The check that follows each sync of a file in a directory that is held open: its name must still lead to it.
-#[derive(Debug)]
+/// The check that follows each sync of a file: its name must still lead to it. The driver does the lookups.
+#[derive(Clone, Copy, Debug)]
 pub(super) struct NameCheck {
-    /// The name and its inode number. `None` if the file system has other numbers for names than for open files.
-    entry: Option<(CString, u64)>,
-    /// For a name that cannot be looked up, for example after the process has changed its user.
-    links: LinkCheck,
+    id: Option<u64>,
+    /// False if the file system has other numbers for names than for open files.
+    trusts_name: bool,
+    /// Some file systems report 0 links for every file.
+    trusts_links: bool,
     /// The length that the log has given the file. Its appends can only add to that.
     pub(super) len_min: u64,
 }
 
 impl NameCheck {
-    /// `file` was just opened as `name` in `directory`, and has `len` bytes.
-    pub(super) fn new(directory: impl AsFd, name: &str, file: &File, len: u64) -> Self {
-        let status = links_and_inode(file);
-        let entry = CString::new(name).ok().zip(status.map(|(_, inode)| inode));
-        let entry = entry
-            .filter(|(name, inode)| inode_and_len(directory, name).is_ok_and(|(found, _)| found == *inode));
-        Self { entry, links: LinkCheck::new(status.map(|(links, _)| links)), len_min: len }
+    /// `of_file` describes a file that was just opened by its name, and `of_name` is the lookup of that name.
+    pub(super) fn new(of_file: &Metadata, of_name: &io::Result<Metadata>) -> Self {
+        Self {
+            id: of_file.id,
+            trusts_name: of_name.as_ref().is_ok_and(|found| found.id == of_file.id),
+            trusts_links: matches!(of_file.links, Some(1..)),
+            len_min: of_file.len,
+        }
     }
 
-    /// Fails if the file was removed, moved away, replaced or truncated.
-    pub(super) fn verify(&self, directory: impl AsFd, file: &File) -> io::Result<()> {
-        let found = match &self.entry {
-            Some((name, inode)) => match inode_and_len(directory, name) {
-                Ok((found, len)) if found == *inode && len >= self.len_min => return Ok(()),
-                found => Some(found.map(|(inode, _)| inode)),
-            },
-            None => None,
+    /// Whether the lookup of the name shows that all is well. If not, [`Self::verify`] decides.
+    pub(super) fn is_intact(&self, of_name: &io::Result<Metadata>) -> bool {
+        let is_same =
+            |found: &Metadata| !self.trusts_name || (found.id == self.id && found.len >= self.len_min);
+        of_name.as_ref().is_ok_and(is_same)
+    }
+
+    /// Fails if the file was removed, moved away, replaced or truncated. `of_file` describes the open file.
+    ///
+    /// The open file decides, because the length of a name can come from a cache, and some file systems renumber their
+    /// files. If the name cannot be looked up, as after the process has changed its user, only its links count.
+    pub(super) fn verify(&self, of_name: &io::Result<Metadata>, of_file: &Metadata) -> io::Result<()> {
+        let is_elsewhere = match of_name {
+            Ok(found) => found.id != of_file.id,
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
         };
-        // The length of a name can come from a cache, so the open file decides.
-        if found.is_some_and(|it| it.is_ok()) && file.metadata().is_ok_and(|it| it.len() < self.len_min) {
-            return Err(io::Error::other(TRUNCATED));
+        if of_file.len < self.len_min {
+            Err(io::Error::other(TRUNCATED))
+        } else if (self.trusts_name && is_elsewhere) || self.has_lost(of_file.links) {
+            Err(io::Error::other(REMOVED))
+        } else {
+            Ok(())
         }
-        match (found, links_and_inode(file)) {
-            (Some(Err(Errno::NOENT)), _) => Err(io::Error::other(REMOVED)),
-            // Some file systems renumber their files, so the open file is asked again.
-            (Some(Ok(found)), Some((_, inode))) if found != inode => Err(io::Error::other(REMOVED)),
-            (_, status) => self.links.verify(status.map(|(links, _)| links)),
-        }
+    }
+
+    /// Whether the check also needs the link count of the open file, because a replaced name would go unnoticed.
+    pub(super) fn needs_links(&self) -> bool {
+        !self.trusts_name || self.id.is_none()
+    }
+
+    /// Whether the file has lost its last link.
+    pub(super) fn has_lost(&self, links: Option<u64>) -> bool {
+        self.trusts_links && links == Some(0)
     }
 }
 
-/// The inode number and the length of the file that `name` leads to.
+/// The inode number, the length and the link count of the file that `name` leads to.
 ///
 /// `statx` asks for nothing else. After a query of the file's times, Linux updates them at the next write, which slows
 /// the next sync by a third. So `fstatat` is only the fallback.
-fn inode_and_len(directory: impl AsFd, name: &CStr) -> Result<(u64, u64), Errno> {
+pub(super) fn look_up(directory: impl AsFd, name: &CStr) -> io::Result<Metadata> {
     #[cfg(target_os = "linux")]
-    {
-        use rustix::fs::{StatxFlags, statx};
-        if let Ok(stat) =
-            statx(&directory, name, AtFlags::STATX_DONT_SYNC, StatxFlags::INO | StatxFlags::SIZE)
-        {
-            return Ok((stat.stx_ino, stat.stx_size));
-        }
+    if let Some(found) = statx(&directory, name, AtFlags::empty()) {
+        return Ok(found);
     }
-    rustix::fs::statat(directory, name, AtFlags::empty())
-        .map(|stat| (stat.st_ino, stat.st_size.unsigned_abs()))
+    let stat = rustix::fs::statat(directory, name, AtFlags::empty())?;
+    // The type of the count differs between platforms.
+    let links = u64::try_from(u128::from(stat.st_nlink)).unwrap_or(u64::MAX);
+    Ok(metadata(stat.st_ino, stat.st_size.unsigned_abs(), links))
 }
 
-/// The number of hard links of `file`, and its inode number. Like [`inode_and_len`], this avoids a query of its times.
-fn links_and_inode(file: &File) -> Option<(u64, u64)> {
+/// The link count of an open file. Like [`look_up`], this avoids a query of its times.
+pub(super) fn link_count(file: &File) -> Option<u64> {
     #[cfg(target_os = "linux")]
-    {
-        use rustix::fs::{StatxFlags, statx};
-        let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
-        if let Ok(stat) = statx(file, c"", flags, StatxFlags::NLINK | StatxFlags::INO) {
-            return Some((stat.stx_nlink.into(), stat.stx_ino));
-        }
+    if let Some(found) = statx(file, c"", AtFlags::EMPTY_PATH) {
+        return found.links;
     }
-    file.metadata().ok().map(|metadata| (metadata.nlink(), metadata.ino()))
+    fstat(file).ok()?.links
 }
 
-/// The check that follows each sync of a file that is known only by its descriptor: it must still have a link.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct LinkCheck {
-    /// Some file systems report 0 links for every file.
-    is_enabled: bool,
+/// The length of an open file. Like [`look_up`], this avoids a query of its times.
+pub(super) fn len(file: &File) -> io::Result<u64> {
+    #[cfg(target_os = "linux")]
+    if let Some(found) = statx(file, c"", AtFlags::EMPTY_PATH) {
+        return Ok(found.len);
+    }
+    Ok(fstat(file)?.len)
 }
 
-impl LinkCheck {
-    /// `links` is the link count of a file that was just opened by its name.
-    pub(super) fn new(links: Option<u64>) -> Self {
-        Self { is_enabled: matches!(links, Some(1..)) }
-    }
+pub(super) fn fstat(file: &File) -> io::Result<Metadata> {
+    file.metadata().map(|found| metadata(found.ino(), found.len(), found.nlink()))
+}
 
-    /// Fails if the file has lost its last link.
-    pub(super) fn verify(self, links: Option<u64>) -> io::Result<()> {
-        if self.is_enabled && links == Some(0) { Err(io::Error::other(REMOVED)) } else { Ok(()) }
-    }
+#[cfg(target_os = "linux")]
+fn statx(directory: impl AsFd, name: &CStr, flags: AtFlags) -> Option<Metadata> {
+    use rustix::fs::StatxFlags;
+    let wanted = StatxFlags::INO | StatxFlags::SIZE | StatxFlags::NLINK;
+    let stat = rustix::fs::statx(directory, name, flags | AtFlags::STATX_DONT_SYNC, wanted).ok()?;
+    Some(metadata(stat.stx_ino, stat.stx_size, stat.stx_nlink.into()))
+}
+
+fn metadata(inode: u64, len: u64, links: u64) -> Metadata {
+    let mut metadata = Metadata::new(FileKind::File, len);
+    metadata.id = Some(inode);
+    metadata.links = Some(links);
+    metadata
 }
 
 const REMOVED: &str = "the file was removed or replaced while the log was open, so its new records are lost: \
@@ -109,13 +127,16 @@ const TRUNCATED: &str = "the file was truncated while the log was open, so its r
 
 #[cfg(test)]
 mod tests {
-    use super::LinkCheck;
+    use super::{NameCheck, metadata};
 
     #[test]
     fn only_the_loss_of_the_last_link_fails() {
-        assert!(LinkCheck::new(Some(1)).verify(Some(0)).is_err());
-        for (at_open, later) in [(Some(2), Some(1)), (Some(0), Some(0)), (None, None), (Some(1), None)] {
-            assert!(LinkCheck::new(at_open).verify(later).is_ok(), "{at_open:?}, {later:?}");
-        }
+        let denied = || Err(std::io::ErrorKind::PermissionDenied.into());
+        let fails = |at_open, later| {
+            NameCheck::new(&metadata(1, 0, at_open), &denied())
+                .verify(&denied(), &metadata(1, 0, later))
+                .is_err()
+        };
+        assert_eq!([fails(1, 0), fails(2, 1), fails(0, 0), fails(1, 1)], [true, false, false, false]);
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fs::{File, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use memmap2::{Mmap, MmapOptions};
@@ -32,9 +32,9 @@ pub(crate) unsafe fn map(file: &File, end: usize) -> io::Result<Mmap> {
     unsafe { MmapOptions::new().len(end).map(file) }
 }
 
-/// The mapped segments of one log. Clones share them.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Maps(Arc<Mutex<BTreeMap<SegmentId, Bytes>>>);
+/// The mapped segments of one log.
+#[derive(Debug, Default)]
+pub(crate) struct Maps(Mutex<BTreeMap<SegmentId, Bytes>>);
 
 impl Maps {
     pub(crate) fn get(&self, segment: SegmentId) -> Option<Bytes> {

@@ -1,14 +1,15 @@
 //! Drivers that perform operations on files: over `std`, over a storage provider, and read-only.
 
 pub(crate) mod directory;
-#[expect(unsafe_code, reason = "only the kernel and the C library know when the process forks")]
-mod fork_mark;
+#[expect(unsafe_code, reason = "only the kernel and the C library know when the process forks or exits")]
+pub(crate) mod fork_mark;
 mod links;
 #[expect(unsafe_code, reason = "only the caller can ensure that mapped files do not change")]
 pub(crate) mod mmap;
 pub(crate) mod owner;
 pub(crate) mod provider;
 pub(crate) mod read_only;
+mod shared_files;
 pub(crate) mod std_fs;
 #[cfg(test)]
 #[path = "../../tests/support/mod.rs"]

@@ -69,6 +69,6 @@ fn inherited() -> Failure {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the id only distinguishes a forked child from its parent")]
-fn own_pid() -> u32 {
+pub(crate) fn own_pid() -> u32 {
     std::process::id()
 }

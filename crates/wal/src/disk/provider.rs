@@ -4,23 +4,27 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::task::Poll;
 
-use samestep_provider_traits::{File, IoBufMut, NewEntry, OpenOptions, StorageProvider};
+use samestep_provider_traits::{File, IoBufMut, Metadata, NewEntry, OpenOptions, StorageProvider};
 
 use crate::disk::directory::PRIVATE_MODE;
-use crate::disk::links::LinkCheck;
+use crate::disk::links::NameCheck;
 use crate::disk::owner::OwnerProcess;
+use crate::disk::shared_files::{SharedFile, SharedFiles};
 use crate::error::Failure;
 use crate::format::to_usize;
-use crate::id::SegmentId;
 use crate::op::{DiskError, FileName, Op, ZERO_WRITE_BYTES};
 
 /// One directory of a provider's storage.
 pub(crate) struct ProviderDisk<S: StorageProvider> {
     storage: S,
     dir: PathBuf,
-    files: BTreeMap<FileName, (S::File, LinkCheck)>,
+    files: BTreeMap<FileName, Handle<S::File>>,
+    shared: Rc<SharedFiles<S::File>>,
+    /// [`Self::reader`] has created this handle.
+    is_reader: bool,
     /// Those of the file `LOCK` and of the directory.
     locks: Vec<S::Lock>,
     owner: OwnerProcess,
@@ -31,19 +35,33 @@ pub(crate) struct ProviderDisk<S: StorageProvider> {
     zero_write_bytes: u64,
 }
 
+struct Handle<F> {
+    file: F,
+    role: Role<F>,
+}
+
+enum Role<F> {
+    /// The log may sync the file at this path.
+    Checked(PathBuf, NameCheck),
+    /// Other readers may use the file too.
+    Shared(Rc<SharedFile<F>>),
+}
+
 impl<S: StorageProvider> ProviderDisk<S> {
     pub(crate) fn new(storage: S, dir: PathBuf) -> Self {
-        Self::of(storage, dir, OwnerProcess::current(), false)
+        Self::of(storage, dir, OwnerProcess::current(), Rc::new(SharedFiles::new()))
     }
 
-    fn of(storage: S, dir: PathBuf, owner: OwnerProcess, is_read_only: bool) -> Self {
+    fn of(storage: S, dir: PathBuf, owner: OwnerProcess, shared: Rc<SharedFiles<S::File>>) -> Self {
         Self {
             storage,
             dir,
             files: BTreeMap::new(),
+            shared,
+            is_reader: false,
             locks: Vec::new(),
             owner,
-            is_read_only,
+            is_read_only: false,
             may_create: false,
             zero_write_bytes: ZEROS_BYTES,
         }
@@ -61,7 +79,8 @@ impl<S: StorageProvider> ProviderDisk<S> {
 
     /// Another handle to the same directory, without open files and without the lock.
     pub(crate) fn reader(&self) -> Self {
-        Self::of(self.storage.clone(), self.dir.clone(), self.owner, self.is_read_only)
+        let disk = Self::of(self.storage.clone(), self.dir.clone(), self.owner, Rc::clone(&self.shared));
+        Self { is_reader: true, is_read_only: true, ..disk }
     }
 
     /// The first step of each public call, which may end without any I/O. Yields once if the task's budget is spent.
@@ -83,10 +102,10 @@ impl<S: StorageProvider> ProviderDisk<S> {
         self.owner.check()
     }
 
-    /// Closes the files of a log whose newest segment is `active`, and releases its lock. Returns the first failure.
-    pub(crate) async fn close_log(&mut self, active: SegmentId) -> Result<(), Failure> {
+    /// Closes `files`, which releases the lock. Returns the first failure.
+    pub(crate) async fn close_log(&mut self, files: [FileName; 3]) -> Result<(), Failure> {
         let mut result = Ok(());
-        for file in [FileName::Segment(active), FileName::Meta, FileName::Lock] {
+        for file in files {
             let (op, outcome) = self.perform(Op::Close { file }).await;
             let closed = outcome.map(drop).map_err(|error| Failure::Poisoned(DiskError::new(&op, error)));
             result = result.and(closed);
@@ -106,7 +125,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
                 (Op::ReadAt { file, offset, buf }, outcome)
             }
             Op::WriteAt { file, offset, buf } => {
-                let Some((handle, _)) = self.files.get(&file) else {
+                let Ok(handle) = self.file(file) else {
                     return (Op::WriteAt { file, offset, buf }, Err(not_open(file)));
                 };
                 let (outcome, buf) = handle.write_all_at(buf, offset).await;
@@ -152,37 +171,39 @@ impl<S: StorageProvider> ProviderDisk<S> {
             }
             Op::SyncDir => self.sync_dir(&self.dir).await.map(|()| 0),
             Op::Lock => self.lock().await.map(|()| 0),
-            Op::Open { file } => {
-                let path = self.path(*file);
-                let options =
-                    if self.is_read_only { OpenOptions::read_only() } else { OpenOptions::read_write() };
-                let handle = match self.storage.open(&path, options).await {
-                    // Mapped segments have read-only files.
-                    Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                        self.storage.open(&path, OpenOptions::read_only()).await?
-                    }
-                    outcome => outcome?,
-                };
-                let len = handle.metadata().await?.len;
-                self.insert(*file, handle);
+            Op::Open { file } if self.is_reader => {
+                let open = || open_file(self.storage.clone(), self.path(*file), OpenOptions::read_only());
+                let shared = self.shared.join(*file, || {
+                    let opened = open();
+                    async { opened.await.map(|(handle, found)| (handle, found.len)) }
+                });
+                let (handle, len) = shared.opened().await?;
+                self.files.insert(*file, Handle { file: handle, role: Role::Shared(shared) });
                 Ok(len)
             }
-            Op::Create { file } => {
-                let options = OpenOptions::read_write().create_empty();
-                let handle = self.storage.open(&self.path(*file), options).await?;
-                self.insert(*file, handle);
+            Op::Open { file } if self.is_read_only => self.open(*file, OpenOptions::read_only()).await,
+            Op::Open { file } => match self.open(*file, OpenOptions::read_write()).await {
+                // Mapped segments have read-only files.
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                    self.open(*file, OpenOptions::read_only()).await
+                }
+                outcome => outcome,
+            },
+            Op::Create { file } => self.open(*file, OpenOptions::read_write().create_empty()).await,
+            Op::WriteZeros { file, len, may_be_hole: true } | Op::SetLen { file, len } => {
+                // A failed call may still have shortened the file.
+                self.expect_len(*file, 0);
+                self.file(*file)?.set_len(*len).await?;
+                self.expect_len(*file, *len);
                 Ok(0)
             }
-            Op::WriteZeros { file, len, may_be_hole: true } => {
-                self.file(*file)?.set_len(*len).await.map(|()| 0)
+            Op::WriteZeros { file, len, may_be_hole: false } => {
+                self.write_zeros(*file, 0, *len).await.inspect(|_| self.expect_len(*file, *len))
             }
-            Op::WriteZeros { file, len, may_be_hole: false } => self.write_zeros(*file, 0, *len).await,
             Op::SyncData { file } => {
-                let (handle, links) = self.files.get(file).ok_or_else(|| not_open(*file))?;
-                handle.sync_data().await?;
-                links.verify(handle.link_count()).map(|()| 0)
+                self.file(*file)?.sync_data().await?;
+                self.verify_name(*file).await.map(|()| 0)
             }
-            Op::SetLen { file, len } => self.file(*file)?.set_len(*len).await.map(|()| 0),
             Op::Remove { file } => {
                 self.files.remove(file);
                 self.storage.remove(&self.path(*file)).await.map(|()| 0)
@@ -192,7 +213,12 @@ impl<S: StorageProvider> ProviderDisk<S> {
                 Ok(0)
             }
             Op::Close { file } => match self.files.remove(file) {
-                Some((handle, _)) => handle.close().await.map(|()| 0),
+                Some(Handle { role: Role::Shared(shared), .. }) if Rc::strong_count(&shared) > 1 => Ok(0),
+                Some(Handle { file, role }) => {
+                    // No further reader may join a file that is being closed.
+                    drop(role);
+                    file.close().await.map(|()| 0)
+                }
                 None => Ok(0),
             },
             Op::ReadAt { .. } | Op::WriteAt { .. } | Op::List { .. } => {
@@ -239,7 +265,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
     }
 
     async fn read_at(&self, file: FileName, offset: u64, buf: Vec<u8>) -> (Vec<u8>, io::Result<u64>) {
-        let Some((handle, _)) = self.files.get(&file) else { return (buf, Err(not_open(file))) };
+        let Ok(handle) = self.file(file) else { return (buf, Err(not_open(file))) };
         let wanted = buf.len();
         let mut read = 0;
         let mut rest = buf.slice_mut(0..wanted);
@@ -295,18 +321,58 @@ impl<S: StorageProvider> ProviderDisk<S> {
         result
     }
 
-    fn insert(&mut self, file: FileName, handle: S::File) {
-        let links = LinkCheck::new(handle.link_count());
-        self.files.insert(file, (handle, links));
+    /// Opens `file` for the log itself, and returns its length.
+    async fn open(&mut self, file: FileName, options: OpenOptions) -> io::Result<u64> {
+        let path = self.path(file);
+        let (handle, found) = open_file(self.storage.clone(), path.clone(), options).await?;
+        let check = NameCheck::new(&found, &self.storage.look_up(&path).await);
+        self.files.insert(file, Handle { file: handle, role: Role::Checked(path, check) });
+        Ok(found.len)
+    }
+
+    /// Makes later syncs of the file fail if it is shorter than `len`.
+    fn expect_len(&mut self, file: FileName, len: u64) {
+        if let Some(Handle { role: Role::Checked(_, check), .. }) = self.files.get_mut(&file) {
+            check.len_min = len;
+        }
+    }
+
+    /// Fails if the file was removed, moved away, replaced or truncated.
+    async fn verify_name(&self, file: FileName) -> io::Result<()> {
+        let Some(Handle { file, role: Role::Checked(path, check) }) = self.files.get(&file) else {
+            return Ok(());
+        };
+        let found = self.storage.look_up(path).await;
+        if check.is_intact(&found) && !(check.needs_links() && check.has_lost(file.link_count())) {
+            return Ok(());
+        }
+        check.verify(&found, &metadata_of(file).await?)
     }
 
     fn file(&self, file: FileName) -> io::Result<&S::File> {
-        self.files.get(&file).map(|(handle, _)| handle).ok_or_else(|| not_open(file))
+        self.files.get(&file).map(|handle| &handle.file).ok_or_else(|| not_open(file))
     }
 
     fn path(&self, file: FileName) -> PathBuf {
         self.dir.join(file.to_string())
     }
+}
+
+async fn open_file<S: StorageProvider>(
+    storage: S,
+    path: PathBuf,
+    options: OpenOptions,
+) -> io::Result<(S::File, Metadata)> {
+    let file = storage.open(&path, options).await?;
+    let found = metadata_of(&file).await?;
+    Ok((file, found))
+}
+
+/// The metadata of an open file, with its link count.
+async fn metadata_of(file: &impl File) -> io::Result<Metadata> {
+    let mut found = file.metadata().await?;
+    found.links = file.link_count().or(found.links);
+    Ok(found)
 }
 
 fn not_open(file: FileName) -> io::Error {

@@ -1,16 +1,18 @@
 //! The driver for the file system. It uses positional reads and writes, advisory locks, and real syncs.
 
 use std::collections::BTreeMap;
+use std::ffi::CString;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Component, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use bytes::Bytes;
 
 use crate::disk::Disk;
-use crate::disk::directory::{DirectoryLock, LazyDirectory, create_private_with_parents};
-use crate::disk::links::NameCheck;
+use crate::disk::directory::{Directory, DirectoryLock, LazyDirectory, create_private_with_parents};
+use crate::disk::links::{self, NameCheck};
 use crate::disk::mmap::Maps;
 use crate::format::{BLOCK_BYTES, HeaderRead, SegmentHeader};
 use crate::id::{LogId, SegmentId};
@@ -28,35 +30,72 @@ pub struct StdDisk {
     directory: LazyDirectory,
     lock: Option<DirectoryLock>,
     files: BTreeMap<FileName, Handle>,
-    /// Mapped sealed segments, shared by this handle and its readers.
-    maps: Maps,
+    shared: Arc<Shared>,
+    /// [`Disk::reader`] has created this handle.
+    is_reader: bool,
     /// Number of directories that were created for this path. The names of all of them must be made durable.
     created: usize,
     /// The log may be created, so the directory may be empty.
     may_create: bool,
 }
 
+/// The state that a handle shares with its readers.
+#[derive(Debug, Default)]
+struct Shared {
+    maps: Maps,
+    /// The segments that readers have open. All readers of a segment use one descriptor.
+    segments: Mutex<BTreeMap<SegmentId, Weak<File>>>,
+}
+
 #[derive(Debug)]
 struct Handle {
-    file: File,
+    file: Arc<File>,
     is_writable: bool,
     /// `None` for a file that a reader has opened, which is never synced.
-    name: Option<NameCheck>,
+    name: Option<(CString, NameCheck)>,
+}
+
+impl Handle {
+    /// A handle to `file`, which was just opened as `name`. Each sync checks that name.
+    fn checked(directory: &Directory, name: String, file: File, is_writable: bool) -> io::Result<Self> {
+        let name = CString::new(name)?;
+        let check = NameCheck::new(&links::fstat(&file)?, &links::look_up(directory, &name));
+        Ok(Self { file: Arc::new(file), is_writable, name: Some((name, check)) })
+    }
+
+    /// Fails if the file was removed, moved away, replaced or truncated.
+    fn verify_name(&self, directory: &Directory) -> io::Result<()> {
+        let Some((name, check)) = &self.name else { return Ok(()) };
+        let found = links::look_up(directory, name);
+        if check.is_intact(&found) && !(check.needs_links() && check.has_lost(links::link_count(&self.file)))
+        {
+            return Ok(());
+        }
+        check.verify(&found, &links::fstat(&self.file)?)
+    }
 }
 
 impl StdDisk {
     /// Uses the directory `dir`, which may not exist yet. The directory is not accessed before the first operation.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
-        Self::in_directory(LazyDirectory::new(dir.into()), Maps::default())
+        Self::in_directory(LazyDirectory::new(dir.into()), Arc::default(), false)
     }
 
-    fn in_directory(directory: LazyDirectory, maps: Maps) -> Self {
-        Self { directory, lock: None, files: BTreeMap::new(), maps, created: 0, may_create: false }
+    fn in_directory(directory: LazyDirectory, shared: Arc<Shared>, is_reader: bool) -> Self {
+        Self {
+            directory,
+            lock: None,
+            files: BTreeMap::new(),
+            shared,
+            is_reader,
+            created: 0,
+            may_create: false,
+        }
     }
 
     /// The mapped segments.
     pub(crate) fn maps(&self) -> &Maps {
-        &self.maps
+        &self.shared.maps
     }
 
     /// Opens a separate, read-only descriptor for an existing file.
@@ -65,7 +104,7 @@ impl StdDisk {
     }
 
     fn file(&self, file: FileName) -> io::Result<&File> {
-        let handle = self.files.get(&file).map(|handle| &handle.file);
+        let handle = self.files.get(&file).map(|handle| &*handle.file);
         handle.ok_or_else(|| io::Error::other(format!("{file} is not open")))
     }
 
@@ -126,17 +165,41 @@ impl StdDisk {
 
     /// Opens a file for reading and writing. If the file is read-only, as mapped segments are, opens it for reading.
     fn open(&mut self, file: FileName) -> io::Result<u64> {
+        if let (FileName::Segment(id), true) = (file, self.is_reader && self.lock.is_none()) {
+            return self.open_shared(id);
+        }
         let (directory, name) = (self.directory.get()?, file.to_string());
-        let (handle, is_writable) = match directory.open_file(&name, true) {
+        let (opened, is_writable) = match directory.open_file(&name, true) {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 (directory.open_file(&name, false)?, false)
             }
             outcome => (outcome?, true),
         };
-        let metadata = handle.metadata()?;
-        let name = self.lock.is_some().then(|| NameCheck::new(directory, &name, &handle, metadata.len()));
-        self.files.insert(file, Handle { file: handle, is_writable, name });
-        Ok(metadata.len())
+        let (len, handle) = if self.lock.is_some() {
+            let handle = Handle::checked(directory, name, opened, is_writable)?;
+            (handle.name.as_ref().map_or(0, |(_, check)| check.len_min), handle)
+        } else {
+            (opened.metadata()?.len(), Handle { file: Arc::new(opened), is_writable, name: None })
+        };
+        self.files.insert(file, handle);
+        Ok(len)
+    }
+
+    /// Opens a segment for a reader, unless another reader has it open.
+    fn open_shared(&mut self, id: SegmentId) -> io::Result<u64> {
+        let mut segments = self.shared.segments.lock().unwrap_or_else(PoisonError::into_inner);
+        let file = if let Some(file) = segments.get(&id).and_then(Weak::upgrade) {
+            file
+        } else {
+            let file = Arc::new(self.directory.get()?.open_file(&FileName::Segment(id).to_string(), false)?);
+            segments.retain(|_, file| file.strong_count() > 0);
+            segments.insert(id, Arc::downgrade(&file));
+            file
+        };
+        drop(segments);
+        let len = links::len(&file)?;
+        self.files.insert(FileName::Segment(id), Handle { file, is_writable: false, name: None });
+        Ok(len)
     }
 
     /// Creates a file and replaces an existing one. But it never replaces a segment with a valid header, because only
@@ -154,8 +217,7 @@ impl StdDisk {
             }
             outcome => outcome?,
         };
-        let name = Some(NameCheck::new(directory, &name, &handle, 0));
-        self.files.insert(file, Handle { file: handle, is_writable: true, name });
+        self.files.insert(file, Handle::checked(directory, name, handle, true)?);
         Ok(0)
     }
 
@@ -192,16 +254,14 @@ impl StdDisk {
 
     /// Makes later syncs of the file fail if it is shorter than `len`.
     fn expect_len(&mut self, file: FileName, len: u64) {
-        if let Some(name) = self.files.get_mut(&file).and_then(|handle| handle.name.as_mut()) {
-            name.len_min = len;
+        if let Some((_, check)) = self.files.get_mut(&file).and_then(|handle| handle.name.as_mut()) {
+            check.len_min = len;
         }
     }
 
     fn sync_data(&mut self, file: FileName) -> io::Result<()> {
         self.file_to_write(file)?.sync_data()?;
-        let handle = &self.files[&file];
-        let directory = self.directory.get()?;
-        handle.name.as_ref().map_or(Ok(()), |name| name.verify(directory, &handle.file))
+        self.files[&file].verify_name(self.directory.get()?)
     }
 }
 
@@ -236,7 +296,7 @@ impl Disk for StdDisk {
             Op::Remove { file } => {
                 self.files.remove(file);
                 if let FileName::Segment(id) = file {
-                    self.maps.remove(*id);
+                    self.shared.maps.remove(*id);
                 }
                 self.directory.get()?.remove(&file.to_string()).map(|()| 0)
             }
@@ -252,11 +312,11 @@ impl Disk for StdDisk {
     }
 
     fn reader(&self) -> Self {
-        Self::in_directory(self.directory.clone(), self.maps.clone())
+        Self::in_directory(self.directory.clone(), Arc::clone(&self.shared), true)
     }
 
     fn in_memory(&self, segment: SegmentId) -> Option<Bytes> {
-        self.maps.get(segment)
+        self.shared.maps.get(segment)
     }
 }
 

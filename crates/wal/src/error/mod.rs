@@ -131,9 +131,11 @@ pub enum StageError {
 pub enum AppendError {
     /// The record was created with [`with_index`](crate::NewRecord::with_index), but that is not the next index of the
     /// log. Nothing was changed, and the log is usable.
-    #[error(
-        "the record requires index {found}, but the log continues at index {expected}: append the record for {expected} first"
-    )]
+    ///
+    /// A call that is durable on return fails this way only once the entries before `expected` are durable. So after a
+    /// timeout, a retry learns the outcome of its first try. If several callers append, the entry at `found` may be that
+    /// of another one: read it before you confirm the retry.
+    #[error("the record requires index {found}, but the log continues at index {expected}: {}", index_advice(*.expected, *.found))]
     Index {
         /// The index that the next record gets.
         expected: Index,
@@ -174,6 +176,14 @@ pub enum AppendError {
     /// The log was closed through another handle. Nothing was changed. Open the log again to continue.
     #[error("the log is closed: open it again to continue")]
     Closed,
+}
+
+fn index_advice(expected: Index, found: Index) -> String {
+    if found < expected {
+        format!("read entry {found} to see whether it is this record")
+    } else {
+        format!("append the record for {expected} first")
+    }
 }
 
 /// Why `sync`, `flush`, `rotate` or `close` failed, or why a record did not become durable.

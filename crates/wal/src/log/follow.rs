@@ -23,6 +23,8 @@ pub struct Follow {
     start: Index,
     /// Index of the entry that is returned next.
     next: Index,
+    /// Index after the entries that were readable at the last seek.
+    end: Index,
     /// Number of truncations that were taken into account.
     seen: u64,
     /// A segment that must be closed, because a truncation has replaced the cursor that had it open.
@@ -30,21 +32,16 @@ pub struct Follow {
 }
 
 impl Follow {
-    /// Creates a follower that begins at entry `from` of `log`. If `from` is pruned, the follower begins at the oldest
-    /// entry that is not pruned.
+    /// Creates a follower that begins at entry `from` of `log`, or at the oldest entry if `from` is 0. If `from` is
+    /// pruned, the follower fails with [`FollowError::Pruned`].
     pub fn new(log: &Log, from: Index) -> Self {
-        let start = from.max(log.live_first());
+        let (start, seen) = (log.start_of(from), log.truncations().count());
         let cursor = Cursor::new(log.spans(start)).parking();
-        Self { cursor, start, next: start, seen: log.truncations().count(), left: None }
-    }
-
-    /// Like [`Self::new`], but if `from` is pruned, the follower fails with [`FollowError::Pruned`].
-    pub(crate) fn exact(log: &Log, from: Index) -> Self {
-        Self { start: from, next: from, ..Self::new(log, from) }
+        Self { cursor, start, next: start, end: start, seen, left: None }
     }
 
     /// Moves to the next entry of `log`, which may have changed since the last call. If an operation must be performed
-    /// first, returns it. `None` means that the entry is ready, or that no further entry is written yet.
+    /// first, returns it. `None` means that the entry is ready, or that no further entry is readable yet.
     ///
     /// # Errors
     ///
@@ -60,10 +57,17 @@ impl Follow {
             if self.next < log.live_first() {
                 return Err(FollowError::Pruned { first: log.live_first() });
             }
+            self.end = log.readable_next();
+            if self.next >= self.end {
+                self.cursor.release_buffer();
+                // The error of a read-only log concerns only changes.
+                let health = if log.is_read_only() { Ok(()) } else { log.check_poison() };
+                return health.map(|()| None).map_err(|failure| ReadError::from(failure).into());
+            }
             if let Some(op) = self.cursor.seek()? {
                 return Ok(Some(op));
             }
-            if self.cursor.is_ready() || self.next >= log.readable_next() {
+            if self.cursor.is_ready() {
                 return Ok(None);
             }
             assert!(!is_extended, "every readable entry must be in a segment");
@@ -110,10 +114,13 @@ impl Follow {
         if let Some(entry) = &entry {
             self.next = following(entry.index);
         }
+        if self.next >= self.end {
+            self.cursor.release_buffer();
+        }
         Ok(entry)
     }
 
-    /// Index of the entry that is returned next, once it is written.
+    /// Index of the entry that is returned next, once it is readable.
     pub fn next_index(&self) -> Index {
         self.next
     }

@@ -51,6 +51,7 @@ impl Log {
             let moved = request.and_then(|request| request.first_index);
             self.active.durable_next = moved.unwrap_or(self.active.durable_next);
         }
+        self.metrics.recoveries = 0;
         self.pending_ops = PendingOps::new(MetaFile::new(0, false, None));
         let reason = "the log was opened for reading only: use `open` to change it";
         let source = io::Error::new(io::ErrorKind::ReadOnlyFilesystem, reason).into();

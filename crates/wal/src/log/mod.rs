@@ -22,7 +22,7 @@ use crate::read::truncations::Truncations;
 mod active;
 mod buffer;
 mod carried;
-mod commit_requests;
+pub(crate) mod commit;
 pub(crate) mod follow;
 mod health;
 mod invariants;
@@ -42,7 +42,8 @@ use buffer::WriteBuffer;
 #[cfg(feature = "cli")]
 pub(crate) use buffer::append_frame;
 use carried::CarriedRecords;
-use commit_requests::CommitRequests;
+use commit::metrics::Metrics;
+use commit::requests::CommitRequests;
 use health::Health;
 use next_op::InFlight;
 use pending::{MetaFile, PendingOps};
@@ -78,16 +79,10 @@ pub struct Log {
     pending_ops: PendingOps,
     in_flight: Option<InFlight>,
     health: Health,
+    metrics: Box<Metrics>,
 }
 
-/// A request to a log. Its operations must be performed before the next step.
-type Step = fn(&mut Log) -> Result<(), Failure>;
-
 impl Log {
-    /// The steps that make everything durable, and mark the log as closed.
-    pub(crate) const CLOSING_STEPS: [Step; 4] =
-        [Self::request_sync, Self::stage_close, Self::request_sync, Self::finish_close];
-
     /// Takes over the state that recovery found. `start.requested` is the segment to start before anything else.
     pub(crate) fn new(options: Options, start: Start) -> Self {
         let meta = MetaFile::new(start.meta_next_sequence, start.meta_file_exists, start.meta_durable);
@@ -96,6 +91,7 @@ impl Log {
         pending_ops.discard(start.discard);
         pending_ops.removals.add(start.removals);
         pending_ops.set_meta_dirty(start.meta_is_stale);
+        let recoveries = start.requested.as_ref().is_some_and(|request| request.is_recovery).into();
         Self {
             buffer: WriteBuffer::new(options.group_bytes_max()),
             options,
@@ -113,6 +109,7 @@ impl Log {
             pending_ops,
             in_flight: None,
             health: Health::Usable,
+            metrics: Box::new(Metrics { recoveries, ..Metrics::default() }),
         }
     }
 
@@ -136,7 +133,7 @@ impl Log {
 
     /// Whether a prune must come before all other work. That is so after a write found the disk full and left files
     /// to clean up.
-    pub(crate) fn must_prune_first(&self) -> bool {
+    fn must_prune_first(&self) -> bool {
         self.pending_ops.are_pending()
     }
 
@@ -194,6 +191,11 @@ impl Log {
     /// Requests that the log drops all entries and continues at index `first`, in a new segment. Before this call, make
     /// everything staged durable: call [`Self::request_sync`] and perform the operations.
     pub fn request_restart(&mut self, first: Index) -> Result<(), RestartError> {
+        self.check_restart(first)?;
+        Ok(self.request_checked_restart(first)?)
+    }
+
+    fn check_restart(&self, first: Index) -> Result<(), RestartError> {
         self.check_poison()?;
         if first < self.live_first() {
             return Err(RestartError::Pruned { first: self.live_first() });
@@ -201,6 +203,11 @@ impl Log {
         if first.get() > NUMBER_LIMIT {
             return Err(RestartError::OutOfRange { max: Index::new(NUMBER_LIMIT) });
         }
+        Ok(())
+    }
+
+    fn request_checked_restart(&mut self, first: Index) -> Result<(), Failure> {
+        self.check_poison()?;
         if (first, first) != (self.live_first(), self.next_index()) {
             let first_index = Some(first);
             self.rotator.request(RotationRequest {
@@ -349,6 +356,11 @@ impl Log {
     #[inline]
     pub(crate) fn check_poison(&self) -> Result<(), Failure> {
         self.health.check()
+    }
+
+    /// The files to close after [`Self::finish_close`], in order. The last one releases the lock.
+    pub(crate) fn open_files(&self) -> [FileName; 3] {
+        [FileName::Segment(self.active.id), FileName::Meta, FileName::Lock]
     }
 
     /// The current content for `wal.meta`.

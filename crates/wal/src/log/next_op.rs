@@ -258,7 +258,7 @@ impl Log {
                 self.commits.handle_synced();
                 self.active.durable = end;
                 self.active.durable_next = next.min(self.next_index());
-                self.undo.finish_sync(end);
+                self.undo.finish_sync(end, &mut self.truncations);
             }
             InFlight::Rotate => self.complete_rotation_op(),
             InFlight::Spare => {}

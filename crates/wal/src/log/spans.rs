@@ -1,7 +1,6 @@
 //! The segments of an open log, as spans for readers.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use samestep_replay_traits::Index;
@@ -15,9 +14,11 @@ use crate::read::span::{Sealed, Span, Spans};
 use crate::read::truncations::Truncations;
 
 impl Log {
-    /// The segments that hold live entries from `from` on, oldest first. Includes only written entries.
+    /// The segments that hold the entries from `from` up to [`Self::readable_next`], oldest first. They end before the
+    /// first frame that is not readable, so a cursor can continue there later.
     pub(crate) fn spans(&self, from: Index) -> Spans {
-        self.spans_of(from..self.active.written_next)
+        let end = if self.shows_only_durable() { self.active.durable } else { self.active.written };
+        self.spans_of(from..self.readable_next()).with_active_end(end)
     }
 
     /// The segments that hold the live entries of `range`, oldest first. Unless [`Self::is_buffer_readable`], all of
@@ -37,9 +38,19 @@ impl Log {
         self.has_failed_write && !is_writing && self.health.is_usable()
     }
 
-    /// Index after the newest entry that followers can see: it is written, and not truncated.
+    /// Whether sequential reads end at the durable entries. A read-only log shows all that a recovery would keep.
+    pub(crate) fn shows_only_durable(&self) -> bool {
+        self.options.commit.is_durable_on_return() && !self.is_read_only()
+    }
+
+    /// Index after the newest entry that followers can see.
     pub(crate) fn readable_next(&self) -> Index {
-        self.active.written_next
+        if self.shows_only_durable() { self.active.durable_next } else { self.active.written_next }
+    }
+
+    /// The index at which a read from `from` begins: 0 means the oldest entry.
+    pub(crate) fn start_of(&self, from: Index) -> Index {
+        if from.get() == 0 { self.live_first() } else { from }
     }
 
     /// The highest pruned index. `None` if the log still begins at the index with which it was created.
@@ -49,13 +60,13 @@ impl Log {
         self.live_first().previous().filter(|_| oldest != (SegmentId::FIRST, self.live_first()))
     }
 
-    /// Checks that a reader from `from` omits nothing: `from` is an entry of the log, or its next index.
-    pub(crate) fn check_start(&self, from: Index) -> Result<(), ReadError> {
+    /// Checks that a reader from `from` omits nothing: `from` is an entry of the log, or its index `next`.
+    pub(crate) fn check_start(&self, from: Index, next: Index) -> Result<(), ReadError> {
         if from < self.live_first() {
             return Err(ReadError::Pruned { first: self.live_first() });
         }
-        if from > self.next_index() {
-            return Err(ReadError::NotWritten { next: self.next_index() });
+        if from > next {
+            return Err(ReadError::NotWritten { next });
         }
         Ok(())
     }
@@ -99,7 +110,7 @@ impl Log {
         let (segment, unwritten) = self.active_part(range.end > self.active.written_next);
         let segment = Sealed { live_end: range.end, ..segment };
         let hint = if segment.truncates {
-            Hint::View(Arc::new(self.active.view.part(&range)))
+            Hint::Runs(self.active.view.runs(&range))
         } else {
             self.active.view.offset_of(range.start).map_or(Hint::None, Hint::Offset)
         };

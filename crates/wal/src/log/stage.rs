@@ -53,6 +53,14 @@ impl Log {
         }
     }
 
+    /// Whether a call that is durable on return must wait for the entries before `next_index` until it returns `error`.
+    ///
+    /// [`AppendError::Index`] tells a retry that its first try is in the log. So the error shares the fate of the staged
+    /// entries: if they are removed or their sync fails, the call returns that failure instead.
+    pub(crate) fn must_sync_before(&self, error: &AppendError, next_index: Index) -> bool {
+        matches!(error, AppendError::Index { .. }) && self.durable_next() < next_index
+    }
+
     #[inline]
     fn stage_entry(&mut self, record: &NewRecord<'_>, index: u64, flags: u8) {
         self.active.view.push(self.active.end);

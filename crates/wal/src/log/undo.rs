@@ -81,25 +81,33 @@ impl Undo {
         self.writing = None;
     }
 
-    /// Retires the steps of the group in flight, and reports its truncations to followers. `keep_until` is the end of
-    /// the group, if its steps are needed until it is durable.
+    /// Retires the steps of the group in flight. `keep_until` is the end of the group, if followers see it only once it
+    /// is durable. Its steps are kept until then.
     pub(super) fn finish_write(&mut self, keep_until: Option<u64>, truncations: &mut Truncations) {
         let steps = self.writing.take().expect("a group must be in flight");
         for (_, step) in self.steps.drain(..steps) {
-            // The same write may hold the removed entries. A follower that waits before them must skip them.
-            if let UndoStep::Truncate { from, .. } = step {
-                truncations.push(from);
-            }
-            if let Some(end) = keep_until {
-                self.written.push((end, step));
+            match keep_until {
+                Some(end) => self.written.push((end, step)),
+                None => step.publish(truncations),
             }
         }
         self.base = self.open;
     }
 
     /// Drops the steps of the groups that end at or before the offset `durable`.
-    pub(super) fn finish_sync(&mut self, durable: u64) {
-        self.written.retain(|(end, _)| *end > durable);
+    pub(super) fn finish_sync(&mut self, durable: u64, truncations: &mut Truncations) {
+        let count = self.written.partition_point(|(end, _)| *end <= durable);
+        self.written.drain(..count).for_each(|(_, step)| step.publish(truncations));
+    }
+}
+
+impl UndoStep {
+    /// Reports a truncation to followers again, when they can read its frame. The entries that it removes may become
+    /// readable together with it, and a follower that waits before them must skip them.
+    fn publish(self, truncations: &mut Truncations) {
+        if let Self::Truncate { from, .. } = self {
+            truncations.push(from);
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! The live entries of one segment and their offsets, as its frames define them.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use samestep_replay_traits::Index;
@@ -52,19 +53,41 @@ pub(crate) struct SegmentIndex {
     /// In units of 8 bytes.
     offsets: Vec<u32>,
     truncates: bool,
+    /// The first index of each truncation, also of those that were undone. Dead entries lie only before these.
+    breaks: BTreeSet<Index>,
+}
+
+/// The live entries of a range, as runs without dead entries between them. Oldest first.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Runs(Vec<Run>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Run {
+    pub(crate) first: Index,
+    /// The offset of its first entry. Earlier entries with an index of the run are dead.
+    pub(crate) offset: u64,
+    /// The offset of the live entry before it, or 0.
+    pub(crate) previous: u64,
+}
+
+impl Runs {
+    /// The run that has the entry `index`, which must be in the range.
+    pub(crate) fn of(&self, index: Index) -> Run {
+        self.0[self.0.partition_point(|run| run.first <= index) - 1]
+    }
 }
 
 impl SegmentIndex {
     pub(crate) fn new(first_index: Index) -> Self {
-        Self { first_index, offsets: Vec::new(), truncates: false }
+        Self::from_offsets(first_index, Vec::new())
     }
 
     pub(crate) fn with_capacity(first_index: Index, entries: usize) -> Self {
-        Self { first_index, offsets: Vec::with_capacity(entries), truncates: false }
+        Self::from_offsets(first_index, Vec::with_capacity(entries))
     }
 
     pub(crate) fn from_offsets(first_index: Index, offsets: Vec<u32>) -> Self {
-        Self { first_index, offsets, truncates: false }
+        Self { first_index, offsets, truncates: false, breaks: BTreeSet::new() }
     }
 
     /// Applies the frame at `offset`. Entries must have consecutive indices, and a truncation must begin inside the
@@ -91,6 +114,7 @@ impl SegmentIndex {
     /// Removes the entries from `index` on, and returns their offsets for [`Self::restore`].
     pub(crate) fn truncate(&mut self, index: Index) -> Vec<u32> {
         self.truncates = true;
+        self.breaks.insert(index);
         self.offsets.split_off(self.position(index))
     }
 
@@ -137,7 +161,18 @@ impl SegmentIndex {
     pub(crate) fn part(&self, range: &Range<Index>) -> Self {
         let (start, end) = (self.position(range.start), self.position(range.end));
         let offsets = self.offsets[start..end].to_vec();
-        Self { first_index: range.start, offsets, truncates: self.truncates }
+        Self::from_offsets(range.start, offsets)
+    }
+
+    /// The runs of `range`, which must have only live entries. The cost does not depend on their number.
+    pub(crate) fn runs(&self, range: &Range<Index>) -> Runs {
+        let later = self.breaks.range(range.clone()).copied().filter(|&first| first > range.start);
+        let run = |first: Index| Run {
+            first,
+            offset: self.offset_of(first).expect("the range must have only live entries"),
+            previous: first.previous().and_then(|previous| self.offset_of(previous)).unwrap_or(0),
+        };
+        Runs(std::iter::once(range.start).chain(later).map(run).collect())
     }
 
     fn position(&self, index: Index) -> usize {

@@ -115,6 +115,14 @@ impl Spans {
     pub(crate) fn new(sealed: SealedSpans, last: Option<Span>) -> Self {
         Self { sealed: Some(sealed), last }
     }
+
+    /// Ends the newest segment at the offset `end`.
+    pub(crate) fn with_active_end(mut self, end: u64) -> Self {
+        if let Some(last) = &mut self.last {
+            last.segment.end = end;
+        }
+        self
+    }
 }
 
 impl From<Span> for Spans {

@@ -64,8 +64,8 @@ pub(super) struct TailFacts {
 pub(super) struct SectorFacts {
     /// Column `flip`: flipping one bit makes it valid.
     pub(super) has_flip: bool,
-    /// Column `alone`: the frame has only zeros in the sector of that bit.
-    pub(super) is_flip_in_zeros: bool,
+    /// Column `torn`: an interrupted write explains it at least as well as that flip.
+    pub(super) is_torn_as_likely: bool,
     /// Column `hole`: it has only zeros in some sector.
     pub(super) has_zero_sector: bool,
 }
@@ -102,7 +102,7 @@ impl TailFacts {
             self.has_two_bits,
             self.sectors.is_some(),
             sectors.has_flip,
-            sectors.is_flip_in_zeros,
+            sectors.is_torn_as_likely,
             sectors.has_zero_sector,
         ];
         select(TAIL_CASES, facts)
@@ -114,7 +114,7 @@ const TAIL_CASES: &[Case<8, TailDecision>] = {
     use Tail::{StrayBit, Torn, Unexplained, Zero};
     use TailDecision::{Ambiguous, Corrupt, End};
     &[
-        //                        proven batch bit  bits sector flip alone hole
+        //                        proven batch bit  bits sector flip torn  hole
         // These bytes may have been acknowledged, so they are never dropped.
         case("lost durable data",  [YES, ANY,  ANY, ANY, ANY,   ANY, ANY,  ANY], Corrupt),
         // No write was in progress.
@@ -129,8 +129,8 @@ const TAIL_CASES: &[Case<8, TailDecision>] = {
         case("missing sector",     [NO,  ANY,  ANY, YES, YES,   NO,  ANY,  YES], End(Torn)),
         // A torn write and corruption of several bits look the same. `verify` reports these bytes.
         case("garbled frame",      [NO,  ANY,  ANY, YES, YES,   NO,  ANY,  NO ], End(Unexplained)),
-        // If only one bit of a sector should be set, its absence looks like a flip.
-        case("sector of one bit",  [NO,  ANY,  ANY, YES, YES,   YES, YES,  ANY], End(Unexplained)),
+        // The unwritten bytes lack only one bit, or their checksum resembles a flip by chance.
+        case("apparent flip",      [NO,  ANY,  ANY, YES, YES,   YES, YES,  ANY], End(Unexplained)),
         // All sectors were written, so the record was complete and may have been acknowledged.
         case("flipped bit",        [NO,  ANY,  ANY, YES, YES,   YES, NO,   NO ], Corrupt),
         // A flip explains the defect, and so does a missing sector.

@@ -110,7 +110,7 @@ fn recover_newest(
     found: Newest,
 ) -> Result<(Recovered, Vec<u8>), OpenError> {
     let SegmentBytes { bytes, nonzero_end } = match found {
-        Newest::Closed(recovered) => return Ok((recovered, Vec::new())),
+        Newest::Closed(recovered) => return Ok((*recovered, Vec::new())),
         Newest::SegmentBytes(segment) => segment,
     };
     let recorded = opening.meta.best.map_or(Lsn::default(), |meta| meta.durable);

@@ -78,7 +78,7 @@ pub struct Opening {
 #[derive(Debug)]
 enum Newest {
     /// The log was closed: the segment's frames end at the position in `wal.meta`, and only zeros follow.
-    Closed(Recovered),
+    Closed(Box<Recovered>),
     /// The segment must be examined in memory.
     SegmentBytes(SegmentBytes),
 }
@@ -274,7 +274,7 @@ impl Opening {
                 }
                 if let Some(walk) = self.walk.take() {
                     if let Some(recovered) = walk.finish() {
-                        self.newest = Some((id, Newest::Closed(recovered)));
+                        self.newest = Some((id, Newest::Closed(Box::new(recovered))));
                         self.phase = Phase::Done;
                     } else {
                         self.start_reading(id);

@@ -171,7 +171,7 @@ fn recovery_takes_the_memory_of_one_segment() {
         wal.append(&[1; 1000]).unwrap();
     }
     wal.flush().unwrap();
-    drop(wal);
+    support::kill(wal, dir.path());
     let ((_wal, report), peak) = alloc::peak_of(|| Wal::open(dir.path(), options).unwrap());
     assert_eq!((report.outcome, report.next_index), (OpenOutcome::Recovered, Index::new((12 << 10) + 1)));
     assert!(peak < 20 << 20, "{peak} bytes for a segment of 16 MiB");

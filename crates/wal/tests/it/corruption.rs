@@ -459,8 +459,7 @@ fn an_older_copy_over_a_newer_log_is_refused() {
                 if is_closed {
                     wal.close().unwrap();
                 } else {
-                    drop(wal);
-                    disk.unlock();
+                    disk.kill(wal);
                 }
                 backup = if backup.is_empty() { disk.image() } else { backup };
             }

@@ -97,7 +97,6 @@ pub(crate) struct Sweep {
     /// A second crash follows for one in this many images of the first.
     every: usize,
     pub(crate) images: usize,
-    ambiguous: usize,
     recovered: usize,
 }
 
@@ -111,7 +110,6 @@ impl Sweep {
             cycles: 3,
             every: 67,
             images: 0,
-            ambiguous: 0,
             recovered: 0,
         }
     }
@@ -149,7 +147,7 @@ impl Sweep {
                 self.images += 1;
                 let context =
                     CrashContext { trace: &recording.trace[..count], seen: &disk.image(), image: &image };
-                let Some(found) = self.check(&image, &allowed, &context) else { continue };
+                let found = self.check(&image, &allowed, &context);
                 if depth + 1 < self.cycles && self.images.is_multiple_of(self.every) {
                     let seed = 77 + u8::try_from(depth).unwrap();
                     let more = [
@@ -166,46 +164,32 @@ impl Sweep {
         }
     }
 
-    fn may_refuse(&self) -> bool {
-        self.tear == Tear::Bytes && self.options.tail == TailModel::Sector
-    }
-
     /// Opens `image` twice, checks that its contents are one of `allowed`, and returns them.
-    fn check(&mut self, image: &Image, allowed: &[Model], context: &CrashContext<'_>) -> Option<Model> {
+    fn check(&mut self, image: &Image, allowed: &[Model], context: &CrashContext<'_>) -> Model {
         let disk = SimDisk::from_image(image);
         let (mut wal, report) = match Wal::open_on(disk.clone(), self.options.clone()) {
             Ok(opened) => opened,
-            Err(OpenError::AmbiguousTail { .. } | OpenError::Corrupt(_)) if self.may_refuse() => {
-                // The sector model assumes that sectors are written completely. It refuses a torn sector rather than
-                // drop it. If only one bit is missing, it assumes corruption.
-                self.ambiguous += 1;
-                return None;
-            }
             Err(error) => panic!("{error}\n{context}"),
         };
         let found = contents(&mut wal, ByIndex::No).unwrap();
         assert!(allowed.contains(&found), "{found:#?}\nallowed: {allowed:#?}\n{report:?}\n{context}");
         self.recovered += usize::from(report.outcome == samestep_wal::OpenOutcome::Recovered);
         if self.images.is_multiple_of(5) {
-            self.check_read_only(image, &found, context);
+            Self::check_read_only(image, &found, context);
         }
-        drop(wal);
-        disk.unlock();
+        disk.kill(wal);
         let (mut again, _) = Wal::open_on(disk, self.options.clone()).unwrap();
         assert_eq!(contents(&mut again, ByIndex::No).unwrap(), found, "a second opening agrees");
-        Some(found)
+        found
     }
 }
 
 impl Sweep {
     /// Opens `image` in read-only mode, which must show the same and change nothing.
-    fn check_read_only(&self, image: &Image, expected: &Model, context: &CrashContext<'_>) {
+    fn check_read_only(image: &Image, expected: &Model, context: &CrashContext<'_>) {
         let disk = SimDisk::from_image(image);
         let mut wal = match Wal::open_read_only_on(disk.clone()) {
             Ok((wal, _)) => wal,
-            Err(OpenError::AmbiguousTail { .. } | OpenError::Corrupt(_)) if self.tear == Tear::Bytes => {
-                return;
-            }
             // The crash interrupted the creation of the log.
             Err(OpenError::NotFound) if *expected == Model::new() => return,
             Err(error) => panic!("read only: {error}\n{context}"),
@@ -316,10 +300,7 @@ pub(crate) fn sweep(
     options.buffer_bytes = 64;
     let mut sweep = Sweep::new(api, options, tear);
     sweep.run(calls);
-    println!(
-        "{api:?}: {} images of at least {images_min}, {} recovered, {} ambiguous",
-        sweep.images, sweep.recovered, sweep.ambiguous
-    );
+    println!("{api:?}: {} images of at least {images_min}, {} recovered", sweep.images, sweep.recovered);
     assert!(sweep.images >= images_min, "{} images", sweep.images);
     assert!(sweep.recovered > 0, "some crash must need a recovery");
     sweep
@@ -378,9 +359,8 @@ fn unsynced_commits_survive_every_torn_byte() {
 }
 
 #[test]
-fn torn_bytes_are_at_worst_refused_by_the_sector_model() {
-    let swept = both(IMAGES[5], CommitPolicy::StrictSync, None, TailModel::Sector, Tear::Bytes, &SCRIPT);
-    assert!(swept.iter().all(|api| api.ambiguous > 0), "the sector model must have something to refuse");
+fn the_sector_model_survives_every_torn_byte() {
+    both(IMAGES[5], CommitPolicy::StrictSync, None, TailModel::Sector, Tear::Bytes, &SCRIPT);
 }
 
 /// A replica installs snapshots that are newer than its log: twice beyond the end, and once at the end.

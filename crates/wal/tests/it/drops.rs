@@ -8,7 +8,7 @@ use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use samestep_test_support::wait_until;
-use samestep_wal::{CommitPolicy, Index, LogId, Op, OpenOutcome, Options, SendWal, Wal};
+use samestep_wal::{CommitPolicy, Index, LogId, OpenOutcome, Options, SendWal, Wal};
 
 use crate::support::disk::SimDisk;
 use crate::support::hooked::Hooked;
@@ -20,15 +20,15 @@ fn options(policy: CommitPolicy) -> Options {
     Options::create(LogId::new([7; 16])).commit(policy).segment_bytes(16 << 10)
 }
 
-fn recovered_count(disk: &SimDisk) -> u64 {
+/// The number of entries on `disk`, and whether the log was closed.
+fn found(disk: &SimDisk) -> (u64, bool) {
     let (_, report) = Wal::open_on(SimDisk::from_image(&disk.image()), Options::default()).unwrap();
-    assert_eq!(report.outcome, OpenOutcome::Recovered);
-    report.next_index.get() - 1
+    (report.next_index.get() - 1, report.outcome == OpenOutcome::Clean)
 }
 
 #[test]
-fn drop_writes_the_buffer_and_syncs_only_under_interval() {
-    for (policy, syncs) in [(INTERVAL, true), (CommitPolicy::NoSync, false)] {
+fn only_the_drop_of_the_last_handle_closes_the_log() {
+    for policy in [INTERVAL, CommitPolicy::NoSync] {
         let disk = SimDisk::default();
         let (wal, _) = Wal::open_on(disk.clone(), options(policy)).unwrap();
         wal.append(b"a").unwrap();
@@ -36,8 +36,7 @@ fn drop_writes_the_buffer_and_syncs_only_under_interval() {
         drop(wal.clone());
         assert!(disk.take_trace().is_empty());
         drop(wal);
-        assert_eq!(disk.take_trace().iter().any(|op| matches!(op, Op::SyncData { .. })), syncs);
-        assert_eq!(recovered_count(&disk), 1);
+        assert_eq!(found(&disk), (1, true));
     }
 }
 
@@ -51,7 +50,7 @@ fn last_ticket_writes_the_records_of_several_segments() {
             let tickets: Vec<_> = (0..100).map(|_| wal.append_ticket(&[7; 500]).unwrap()).collect();
             drop(wal);
             drop(tickets);
-            assert_eq!(recovered_count(&disk), 100, "{policy:?}");
+            assert_eq!(found(&disk), (100, true), "{policy:?}");
         }
     }
 }
@@ -65,7 +64,7 @@ fn last_follower_of_a_send_wal_writes_the_buffer() {
         wal.follow(Index::new(1))
     });
     drop(follower);
-    assert_eq!(recovered_count(&disk), 1);
+    wait_until("the log is closed", || found(&disk) == (1, true));
 }
 
 #[test]
@@ -82,7 +81,7 @@ fn drop_ignores_a_failing_disk() {
             wal.append(b"b").unwrap();
             is_broken.store(true, Ordering::SeqCst);
             drop(wal);
-            assert_eq!(recovered_count(&disk.disk), 1);
+            assert_eq!(found(&disk.disk), (1, false));
         }
     }
 }
@@ -114,6 +113,6 @@ fn waker_on_the_background_thread_can_drop_the_last_handle() {
         drop(ticket);
         drop(shut);
         wait_until("the log drops its disks", || Arc::strong_count(&gate) == 1);
-        assert_eq!(recovered_count(&disk), 2);
+        assert_eq!(found(&disk), (2, true));
     }
 }

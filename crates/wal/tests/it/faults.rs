@@ -88,7 +88,7 @@ fn fails_safely(kind: io::ErrorKind) {
         let (mut wal, _) = Wal::open_on(disk.clone(), options.clone()).unwrap();
         let found = contents(&mut wal, ByIndex::Too).unwrap();
         assert!(allowed.contains(&found), "fault {at}: {found:#?} {allowed:#?}");
-        drop(wal);
+        disk.kill(wal);
         let images = crash_images(&disk.0.borrow(), Tear::Sectors, 16);
         for image in images {
             let (mut wal, _) = Wal::open_on(SimDisk::from_image(&image), options.clone()).unwrap();
@@ -273,9 +273,8 @@ fn append_that_a_failed_disk_refused_is_not_counted() {
     }
 }
 
-/// If a record's sync fails after a follower has returned the record, the follower reports it as truncated.
 #[test]
-fn followers_see_a_refused_record_as_truncated() {
+fn followers_never_see_a_refused_record() {
     let disk = SimDisk::default();
     let (wal, _) = Wal::open_on(disk.clone(), options(CommitPolicy::StrictSync, None)).unwrap();
     wal.append(b"one").unwrap();
@@ -283,14 +282,10 @@ fn followers_see_a_refused_record_as_truncated() {
     assert_eq!(follower.next_entry(&wal).unwrap().unwrap().payload, b"one");
     let ticket = wal.append_ticket(b"two").unwrap();
     wal.flush().unwrap();
-    assert_eq!(follower.next_entry(&wal).unwrap().unwrap().payload, b"two");
+    assert_eq!(follower.next_entry(&wal).unwrap(), None);
     disk.set_fault(Some(fault(FaultOn::Sync, 0, io::ErrorKind::Other)));
     assert!(ticket.wait().is_err());
     assert_eq!(wal.last_index(), Some(Index::new(1)));
     assert!(matches!(wal.read(Index::new(2)), Err(ReadError::NotWritten { .. })));
-    let Err(FollowError::Truncated { from }) = follower.next_entry(&wal) else {
-        panic!("the follower has returned it")
-    };
-    assert_eq!(from, Index::new(2));
-    assert!(follower.next_entry(&wal).unwrap().is_none());
+    assert!(matches!(follower.next_entry(&wal), Err(FollowError::Read(ReadError::Poisoned(_)))));
 }

@@ -192,7 +192,7 @@ fn follower_overtaken_by_a_prune_returns_pruned() {
         assert!(matches!(error, FollowError::Pruned { first } if first == index(4)), "{error}");
     }
     assert_eq!(drain(&mut ahead, &wal), "4:d 5:e");
-    let mut again = wal.follow(index(1));
+    let mut again = wal.follow(index(0));
     assert_eq!(drain(&mut again, &wal), "4:d 5:e");
 }
 

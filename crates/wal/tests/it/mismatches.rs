@@ -119,8 +119,9 @@ impl Forger {
         let (disk, options) = (SimDisk::default(), small().segment_bytes(capacity as u64));
         let open = || Wal::open_on(disk.clone(), options.clone()).unwrap().0;
         // The recovery moves the first entry, because nothing proves that it is durable.
-        open().append(b"an entry").unwrap();
-        disk.unlock();
+        let killed = open();
+        killed.append(b"an entry").unwrap();
+        disk.kill(killed);
         let wal = open();
         for number in 2..=6 {
             wal.append(b"an entry").unwrap();

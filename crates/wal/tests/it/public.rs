@@ -85,12 +85,12 @@ fn appended_records_are_read_after_reopen() {
 }
 
 #[test]
-fn a_dropped_log_recovers_into_a_new_segment() {
+fn a_killed_log_recovers_into_a_new_segment() {
     let dir = tempfile::tempdir().unwrap();
     let (wal, _) = Wal::open(dir.path(), small()).unwrap();
     wal.append(b"a").unwrap();
     wal.append(b"b").unwrap();
-    drop(wal);
+    crate::support::kill(wal, dir.path());
     let (wal, report) = Wal::open(dir.path(), small()).unwrap();
     assert_eq!((report.outcome, report.rehomed_entries), (OpenOutcome::Recovered, 1));
     assert_eq!(wal.append(b"c").unwrap(), index(3));
@@ -252,7 +252,7 @@ fn a_record_larger_than_a_segment_gets_one_of_its_own() {
     wal.append(&large).unwrap();
     wal.append(b"c").unwrap();
     assert_eq!(wal.segment_count(), 3);
-    drop(wal);
+    crate::support::kill(wal, dir.path());
     let (wal, _) = Wal::open(dir.path(), small()).unwrap();
     assert_eq!(wal.read(index(2)).unwrap().payload, large);
     let mut reader = wal.reader(index(2)).unwrap();

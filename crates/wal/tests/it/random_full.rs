@@ -125,7 +125,7 @@ fn act(wal: &Wal<Hooked>, action: Action, model: &Model) -> Result<(), Error> {
             check_read(model, from(back), model.next, read)
         }
         Action::Replay(back) => {
-            let boundary = wal.reader(Index::new(from(back)))?.pruned_through();
+            let boundary = wal.reader(Index::new(0))?.pruned_through();
             assert_eq!(boundary.map_or(0, Index::get), model.first - 1);
             let read = wal.reader_exact(Index::new(from(back))).map(|mut reader| {
                 std::iter::from_fn(|| Some(reader.next_record().unwrap()?.payload.to_vec())).collect()

@@ -274,8 +274,7 @@ fn a_log_on_a_full_disk_opens() {
             let (wal, _) = Wal::open_on(disk.handle(), options.clone()).unwrap();
             fill(&wal);
             let durable = wal.durable_index();
-            drop(wal);
-            disk.disk.unlock();
+            disk.disk.kill(wal);
             // Other programs use the remaining space.
             disk.take(FileName::Lock, 0, 1 << 20);
             let (wal, _) = Wal::open_on(disk.handle(), options.clone())
@@ -296,7 +295,7 @@ fn a_recovery_without_space_survives_crashes() {
     for _ in 0..5 {
         wal.append(&[7; 700]).unwrap();
     }
-    drop(wal);
+    disk.disk.kill(wal);
     // An incomplete record, of which only the first sectors were written.
     let torn = FileName::Segment(SegmentId::FIRST);
     let end = 4096 + 5 * 744;
@@ -369,8 +368,7 @@ fn transient_emfile_leaves_the_log_usable() {
             wal.append(&[8; 700]).unwrap();
             wal.prune_through(Index::new(appended / 2)).unwrap();
             assert_eq!(wal.last_index(), Some(Index::new(appended + 1)));
-            drop(wal);
-            disk.disk.unlock();
+            disk.disk.kill(wal);
             let (wal, _) = Wal::open_on(disk, small()).unwrap();
             assert_eq!(wal.last_index(), Some(Index::new(appended + 1)));
             assert_eq!(wal.first_index(), Some(Index::new(appended / 2 + 1)));

@@ -35,10 +35,7 @@ fn marked(wal: &Wal<SimDisk>) -> Option<(u64, u64, Vec<u8>)> {
 fn reopened(wal: Wal<SimDisk>, disk: &SimDisk, ends: Ends) -> Wal<SimDisk> {
     match ends {
         Ends::Closed => wal.close().unwrap(),
-        Ends::Crashed => {
-            drop(wal);
-            disk.unlock();
-        }
+        Ends::Crashed => disk.kill(wal),
     }
     Wal::open_on(disk.clone(), options(CommitPolicy::StrictSync, Some(2))).unwrap().0
 }

@@ -34,6 +34,8 @@ fn log(is_closed: bool) -> (tempfile::TempDir, PathBuf) {
     wal.append_batch(&["entry 11".into(), "entry 12".into()]).unwrap();
     if is_closed {
         wal.close().unwrap();
+    } else {
+        crate::support::kill(wal, &dir);
     }
     (temp, dir)
 }

@@ -166,6 +166,13 @@ impl SimDisk {
         self.0.borrow_mut().locked = false;
     }
 
+    /// Ends the process of `wal`. A plain drop would close the log.
+    pub(crate) fn kill<T>(&self, wal: T) {
+        let before = self.0.borrow().clone();
+        drop(wal);
+        *self.0.borrow_mut() = State { locked: false, ..before };
+    }
+
     pub(crate) fn set_fault(&self, fault: Option<Fault>) {
         let mut state = self.0.borrow_mut();
         state.fault = fault;

@@ -13,3 +13,13 @@ use samestep_wal::{LogId, Options};
 pub(crate) fn small() -> Options {
     Options::create(LogId::new(*b"samestep-wal-tst")).segment_bytes(8192)
 }
+
+/// Drops `wal`, and leaves the files in `dir` as a kill would. A plain drop would close the log.
+pub(crate) fn kill<T>(wal: T, dir: &std::path::Path) {
+    let paths = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let files: Vec<_> = paths.map(|path| (std::fs::read(&path).unwrap(), path)).collect();
+    drop(wal);
+    for (bytes, path) in files {
+        std::fs::write(path, bytes).unwrap();
+    }
+}

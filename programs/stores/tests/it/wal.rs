@@ -20,10 +20,9 @@ impl Client<Log> for Records {
                 LogOutcome::Appended(Some(self.0.append(&record.to_be_bytes())?.get()))
             }
             LogOperation::Read { from } => {
-                // A reader also returns the entries whose sync is in flight, which a crash can lose.
-                let durable = self.0.durable_index();
-                let (mut records, mut reader) = (Vec::new(), self.0.reader(Index::new(from.max(1)))?);
-                while let Some(entry) = reader.next_entry()?.filter(|entry| Some(entry.index) <= durable) {
+                let from = Index::new(from).min(self.0.next_index());
+                let (mut records, mut reader) = (Vec::new(), self.0.reader(from)?);
+                while let Some(entry) = reader.next_entry()? {
                     records.push((entry.index.get(), u64::from_be_bytes(entry.payload[..].try_into()?)));
                 }
                 LogOutcome::Records(records)

@@ -9,7 +9,7 @@ use samestep_replay_traits::Index;
 use super::readers::{Evicted, Reader};
 use super::shared::Shared;
 use super::state::State;
-use crate::error::{Error, SyncError};
+use crate::error::{Error, FollowError, ReadError, SyncError};
 use crate::log::follow::Follow;
 use crate::op::Op;
 use crate::record::Entry;
@@ -35,7 +35,7 @@ impl<S: StorageProvider> fmt::Debug for LocalFollower<S> {
 
 impl<S: StorageProvider> LocalFollower<S> {
     pub(super) fn new(shared: Rc<Shared<S>>, from: Index) -> Self {
-        let follow = Follow::exact(&shared.state().log, from);
+        let follow = Follow::new(&shared.state().log, from);
         Self { follow, reader: Reader::new(&shared), shared }
     }
 
@@ -54,7 +54,8 @@ impl<S: StorageProvider> LocalFollower<S> {
                 Ok(None) => {}
                 Err(Evicted) => self.follow.reset_cursor(&self.shared.state().log),
             }
-            match self.shared.until(|state| next_step(&mut self.follow, state).transpose()).await? {
+            let next = self.follow.next_index();
+            match self.shared.until(next, |state| next_step(&mut self.follow, state).transpose()).await? {
                 Step::Return(entry) => return Ok(entry),
                 Step::Perform(op) => self.reader.start(op),
             }
@@ -67,13 +68,10 @@ fn next_step(follow: &mut Follow, state: &State) -> Result<Option<Step>, Error> 
     if state.is_closed() {
         return Err(SyncError::Closed.into());
     }
-    if let Some(op) = follow.seek(&state.log)? {
-        return Ok(Some(Step::Perform(op)));
+    match follow.seek(&state.log) {
+        Ok(Some(op)) => Ok(Some(Step::Perform(op))),
+        Ok(None) => Ok(follow.take_owned()?.map(Step::Return)),
+        Err(FollowError::Read(ReadError::Poisoned(cause))) => Err(SyncError::Poisoned(cause).into()),
+        Err(error) => Err(error.into()),
     }
-    if follow.next_index() < state.log.durable_next() {
-        let entry = follow.take_owned()?.expect("a durable entry must be readable");
-        return Ok(Some(Step::Return(entry)));
-    }
-    state.log.check_poison().map_err(SyncError::from)?;
-    Ok(None)
 }

@@ -13,10 +13,14 @@ use samestep_replay_traits::Index;
 
 use crate::async_wal::AsyncWal;
 use crate::disk::provider::ProviderDisk;
-use crate::error::{AppendError, Error, Failure, OpenError, PruneError, ReadError, SyncError, TruncateError};
+use crate::error::{
+    AppendError, Error, Failure, OpenError, PruneError, ReadError, RestartError, SnapshotError, SyncError,
+    TruncateError,
+};
+use crate::log::commit::metrics::Metrics;
 use crate::log::range::Entries;
 use crate::options::{CommitPolicy, Options};
-use crate::read::segment_index::StateRecord;
+use crate::read::segment_index::{SnapshotMark, StateRecord};
 use crate::record::{Entry, NewRecord};
 use crate::recovery::report::RecoveryReport;
 
@@ -32,8 +36,7 @@ use shared::Shared;
 use state::{Change, Exclusive, Request, State};
 
 /// A handle to an open log that the tasks of one thread share, on any [`StorageProvider`]. Clones are handles to the
-/// same log. It writes the same files as [`Wal`](crate::Wal), and has the calls of [`SendWal`](crate::SendWal), except
-/// for `run` and `metrics`.
+/// same log. It writes the same files as [`Wal`](crate::Wal).
 ///
 /// ```
 /// use samestep_memory_providers::MemoryWorld;
@@ -67,9 +70,8 @@ use state::{Change, Exclusive, Request, State};
 /// Changes take effect in the order in which their futures are first polled. Each change is durable on return, under
 /// every [`CommitPolicy`]. Concurrent appends and state records form a *group*, which shares one write and one sync.
 /// The next group fills while one is on the disk. Reads and followers return only durable entries, and delay no change.
-/// A prune or a truncation waits for the changes before it, and later changes wait for it. To wait for all earlier
-/// appends without a change, track the highest index that an append has returned, as the example `durable-kv` does, or
-/// read the last entry of [`Self::indices`] with [`Self::entries`].
+/// A prune or a truncation waits for the changes before it, and later changes wait for it. To wait for the earlier
+/// appends without a change, call [`Self::wait_durable`] for the last index of [`Self::indices`].
 ///
 /// If a sync fails, each change of its group and all later ones return `Poisoned`. So does a write beyond
 /// `RLIMIT_FSIZE` (`EFBIG`). If the disk is full, the refused change and the unwritten changes that have joined a group
@@ -83,20 +85,20 @@ use state::{Change, Exclusive, Request, State};
 /// To prevent that, put a request id into the record, or give it a required index with [`NewRecord::with_index`].
 /// A dropped append that has not joined a group yet is cancelled.
 ///
-/// An append returns [`AppendError::Index`] only once the log's entries before `expected` are durable. If they are
-/// removed or their sync fails, it returns that failure instead. The entry at the required index may be that of another
-/// task: if several tasks append, read the entry before you confirm a retry.
+/// The retry then returns [`AppendError::Index`] once the first try is durable, or the failure of the first try.
 ///
 /// # Memory
 ///
 /// A group is full when it exceeds [`Options::buffer_bytes`]. Further calls wait in order, each with a copy of its
 /// records. Dropping such a call frees the copy and cancels the change. So the log holds at most two groups, and one
-/// copy for each future that exists.
+/// copy for each future that exists. All readers of a segment share one descriptor, and a follower that waits holds no
+/// buffer.
 ///
 /// # The log's task
 ///
-/// One task of the log performs the writes and syncs. The log has no thread and no clock, so a simulated run repeats
-/// exactly. It ignores [`Options::prepares_segments`] and [`Options::slow_sync`]. If the task is cancelled, for example
+/// One task of the log performs the writes and syncs. The log has no thread, and reads the time only through
+/// [`TaskProvider::clock_now`], so a simulated run repeats exactly. It ignores [`Options::prepares_segments`].
+/// If the task is cancelled, for example
 /// because its runtime ends, each change returns `Poisoned`.
 ///
 /// Dropping the last handle loses no change that has returned `Ok`. If the task is writing, it finishes first, and the
@@ -205,6 +207,53 @@ impl<S: StorageProvider> LocalWal<S> {
         Ok(self.shared.call(|state| state.enqueue(request)).await.map(drop)?)
     }
 
+    /// Removes all entries and continues at `first`, like [`AsyncWal::restart_at`].
+    ///
+    /// # Errors
+    ///
+    /// See [`RestartError`].
+    pub async fn restart_at(&self, first: Index) -> Result<(), RestartError> {
+        let request = Request::Exclusive(Exclusive::Restart(first));
+        match self.shared.call(|state| state.enqueue(request)).await? {
+            Ok(_) => Ok(()),
+            Err(Error::Restart(error)) => Err(error),
+            Err(other) => unreachable!("a restart must fail with its own error, not with: {other}"),
+        }
+    }
+
+    /// Stores a snapshot mark, like [`Wal::mark_snapshot`](crate::Wal::mark_snapshot).
+    ///
+    /// # Errors
+    ///
+    /// See [`SnapshotError`].
+    pub async fn mark_snapshot(&self, index: Index, aux: u64, bytes: &[u8]) -> Result<(), SnapshotError> {
+        let request = Request::Change(Change::Snapshot(SnapshotMark { index, aux, payload: bytes.to_vec() }));
+        match self.shared.call(|state| state.enqueue(request)).await? {
+            Ok(_) => Ok(()),
+            Err(Error::Snapshot(error)) => Err(error),
+            Err(other) => unreachable!("a snapshot mark must fail with its own error, not with: {other}"),
+        }
+    }
+
+    /// Waits until the entry `index` is durable, even if it is not appended yet.
+    ///
+    /// # Errors
+    ///
+    /// See [`SyncError`]. If the entry's append is in flight at the first poll and then fails, so does this call.
+    pub async fn wait_durable(&self, index: Index) -> Result<(), SyncError> {
+        if let Some(submitted) =
+            self.shared.check_owner().map(|()| self.shared.update(|state| state.wait_for(index)))?
+        {
+            return Ok(self.shared.call(|_| submitted).await.map(drop)?);
+        }
+        self.shared.enter().await?;
+        let outcome = self.shared.until(index, |state| {
+            let failure = || state.check_usable().err().map(Err);
+            if index < state.log.durable_next() { Some(Ok(())) } else { failure() }
+        });
+        Ok(outcome.await?)
+    }
+
     /// Reads the entries of `range`, in order, and verifies each. Stops before the payloads exceed `bytes_max` bytes in
     /// total, but returns at least one entry unless the range is empty. If appends of the range are in flight, waits
     /// until they are durable.
@@ -216,7 +265,7 @@ impl<S: StorageProvider> LocalWal<S> {
         self.shared.enter().await?;
         let reader = Reader::new(&self.shared);
         'read: loop {
-            let entries = self.shared.until(|state| {
+            let entries = self.shared.until(range.end.previous().unwrap_or(range.end), |state| {
                 let (log, durable_next) = (&state.log, state.log.durable_next());
                 if state.is_closed() {
                     return Some(Err(ReadError::Closed));
@@ -239,8 +288,8 @@ impl<S: StorageProvider> LocalWal<S> {
         }
     }
 
-    /// Returns a follower of the durable entries from `from` on. To replay the whole log, start at
-    /// `indices().start`. If `from` is pruned, the follower returns `Pruned`.
+    /// Returns a follower of the durable entries that begins at `from`, or at the oldest entry if `from` is 0. If
+    /// `from` is pruned, the follower returns `Pruned`.
     pub fn follow(&self, from: Index) -> LocalFollower<S> {
         LocalFollower::new(Rc::clone(&self.shared), from)
     }
@@ -248,6 +297,17 @@ impl<S: StorageProvider> LocalWal<S> {
     /// The last record that [`Self::put_state`] stored in `slot`, if any. Its call may still be in flight.
     pub fn state(&self, slot: u16) -> Option<StateRecord> {
         self.shared.state().log.states().get(&slot).cloned()
+    }
+
+    /// The last snapshot mark. `None` if there is none, or if a truncation removed it. Its call may still be in flight.
+    pub fn snapshot(&self) -> Option<SnapshotMark> {
+        self.shared.state().log.snapshot().cloned()
+    }
+
+    /// Counters and histograms of the log since it was opened. If [`TaskProvider::clock_now`] returns no time, as in a
+    /// simulation, each duration counts as 0.
+    pub fn metrics(&self) -> Metrics {
+        self.shared.state().log.metrics().clone()
     }
 
     /// The indices of all entries, including those whose appends are in flight. An append that waits for a place in a

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 
 use samestep_provider_traits::StorageProvider;
+use samestep_replay_traits::Index;
 
 use super::readers::Readers;
 use super::state::{Outcome, Reply, State, Submitted};
@@ -32,6 +33,7 @@ struct Call<'a, S: StorageProvider> {
 /// The key of a waker in [`State::watchers`].
 struct Watcher<'a, S: StorageProvider> {
     shared: &'a Shared<S>,
+    index: Index,
     key: u64,
 }
 
@@ -69,7 +71,7 @@ impl<S: StorageProvider> Shared<S> {
 
     /// Submits a call in the first poll, and waits for its outcome.
     pub(super) async fn call(&self, submit: impl FnOnce(&mut State) -> Submitted) -> Outcome {
-        let submitted = match self.directory.check_owner() {
+        let submitted = match self.check_owner() {
             Ok(()) => self.update(submit),
             Err(inherited) => Submitted::Refused(Err(inherited)),
         };
@@ -83,18 +85,24 @@ impl<S: StorageProvider> Shared<S> {
         }
     }
 
+    /// Fails in a forked child.
+    pub(super) fn check_owner(&self) -> Result<(), Failure> {
+        self.directory.check_owner()
+    }
+
     /// See [`ProviderDisk::enter`].
     pub(super) fn enter(&self) -> impl Future<Output = Result<(), Failure>> {
         self.directory.enter()
     }
 
-    /// Calls `check` now and after each change of the log, until it returns a value.
-    pub(super) async fn until<T>(&self, mut check: impl FnMut(&State) -> Option<T>) -> T {
-        let watcher = Watcher { shared: self, key: self.update(State::next_key) };
+    /// Calls `check` now, once entry `index` is durable, and after each truncation or failure, until it returns a value.
+    pub(super) async fn until<T>(&self, index: Index, mut check: impl FnMut(&State) -> Option<T>) -> T {
+        let watcher = Watcher { shared: self, index, key: self.update(State::next_key) };
         poll_fn(|cx| {
             let found = check(&self.state());
             if found.is_none() {
-                let _replaced = self.update(|state| state.watchers.insert(watcher.key, cx.waker().clone()));
+                let _replaced =
+                    self.update(|state| state.watchers.insert(index, watcher.key, cx.waker().clone()));
             }
             found.map_or(Poll::Pending, Poll::Ready)
         })
@@ -113,6 +121,6 @@ impl<S: StorageProvider> Drop for Call<'_, S> {
 
 impl<S: StorageProvider> Drop for Watcher<'_, S> {
     fn drop(&mut self) {
-        let _waker = self.shared.update(|state| state.watchers.remove(&self.key));
+        let _waker = self.shared.update(|state| state.watchers.remove(self.index, self.key));
     }
 }

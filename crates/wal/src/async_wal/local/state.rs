@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `waiting`: it has its position, and a copy of its records | the call is removed |
 //! | `staged`: its frames are in the core | the change continues |
-//! | `refused`: its error waits for the staged entries | the call is removed |
+//! | `deferred`: its result waits for staged entries | the call is removed |
 //! | `exclusive`: the log's task performs it alone | the change continues |
 
 use std::cell::Cell;
@@ -18,8 +18,9 @@ use samestep_replay_traits::Index;
 use crate::error::{AppendError, Error, Failure, StageError};
 use crate::id::Lsn;
 use crate::log::Log;
+use crate::log::commit::watchers::Watchers;
 use crate::op::Op;
-use crate::read::segment_index::StateRecord;
+use crate::read::segment_index::{SnapshotMark, StateRecord};
 use crate::record::NewRecord;
 
 pub(super) struct State {
@@ -28,9 +29,8 @@ pub(super) struct State {
     waiting: BTreeMap<u64, (Request, Rc<Reply>)>,
     /// The changes that are not durable yet, oldest first.
     staged: VecDeque<Staged>,
-    /// The appends with a wrong index, by their positions. Their error names the next index, which tells a retry that
-    /// its first try is in the log. So the error shares the fate of the last change that was staged before it.
-    refused: BTreeMap<u64, Refused>,
+    /// The calls that share the fate of a staged change, by their positions: waits, and appends with a wrong index.
+    deferred: BTreeMap<u64, Deferred>,
     exclusive: Option<Rc<Reply>>,
     /// Number of [`LocalWal`](super::LocalWal) values. Followers do not count.
     handles: usize,
@@ -40,7 +40,7 @@ pub(super) struct State {
     /// The log's task, while it is idle.
     idle_task: Option<Waker>,
     /// Reads and followers that wait for a change of the log.
-    pub(super) watchers: BTreeMap<u64, Waker>,
+    pub(super) watchers: Watchers,
     /// The wakers to call once the state is not borrowed any more.
     pub(super) woken: Vec<Waker>,
 }
@@ -55,6 +55,7 @@ pub(super) enum Change {
     /// Each record without its payload, and a copy of the payload.
     Batch(Vec<(NewRecord<'static>, Vec<u8>)>),
     State(u16, StateRecord),
+    Snapshot(SnapshotMark),
 }
 
 /// A request that runs while no other change is in flight.
@@ -62,6 +63,7 @@ pub(super) enum Change {
 pub(super) enum Exclusive {
     Truncate(Index),
     Prune(Index),
+    Restart(Index),
     Close,
 }
 
@@ -100,13 +102,15 @@ struct Staged {
     /// The change is durable once the log is durable up to here.
     end: Lsn,
     first: Index,
+    /// The next index after the change.
+    next: Index,
     reply: Rc<Reply>,
 }
 
-struct Refused {
-    /// The error is true once the log is durable up to here.
+struct Deferred {
+    /// The result is true once the log is durable up to here.
     end: Lsn,
-    error: AppendError,
+    result: Result<Index, Error>,
     reply: Rc<Reply>,
 }
 
@@ -117,13 +121,13 @@ impl State {
             log,
             waiting: BTreeMap::new(),
             staged: VecDeque::new(),
-            refused: BTreeMap::new(),
+            deferred: BTreeMap::new(),
             exclusive: None,
             handles: 1,
             end: None,
             last_key: 0,
             idle_task: None,
-            watchers: BTreeMap::new(),
+            watchers: Watchers::default(),
             woken: Vec::new(),
         }
     }
@@ -136,18 +140,17 @@ impl State {
         if self.waiting.is_empty() && self.exclusive.is_none() {
             match self.log.stage(records) {
                 Ok(first) => {
+                    self.log.count_appended(records);
                     let reply = Rc::<Reply>::default();
                     self.push_staged(first, Rc::clone(&reply));
                     self.woken.extend(self.idle_task.take());
                     return Submitted::Accepted { reply, position: None };
                 }
                 Err(StageError::Append(error)) => {
-                    let Some(end) = self.awaited_end(&error) else {
-                        return Submitted::Refused(Ok(Err(error.into())));
+                    return match self.awaited_end(&error) {
+                        Some(end) => self.defer(end, Err(error.into())),
+                        None => Submitted::Refused(Ok(Err(error.into()))),
                     };
-                    let (position, reply) = (self.next_key(), Rc::<Reply>::default());
-                    self.refused.insert(position, Refused { end, error, reply: Rc::clone(&reply) });
-                    return Submitted::Accepted { reply, position: Some(position) };
                 }
                 Err(StageError::Full) => {}
             }
@@ -173,10 +176,23 @@ impl State {
         Submitted::Accepted { reply, position: Some(position) }
     }
 
+    /// Waits for the change that has entry `index`. Returns `None` if no such change is in flight.
+    pub(super) fn wait_for(&mut self, index: Index) -> Option<Submitted> {
+        let at = self.staged.partition_point(|change| change.next <= index);
+        let end = self.staged.get(at).filter(|_| index >= self.log.durable_next())?.end;
+        Some(self.defer(end, Ok(index)))
+    }
+
+    fn defer(&mut self, end: Lsn, result: Result<Index, Error>) -> Submitted {
+        let (position, reply) = (self.next_key(), Rc::<Reply>::default());
+        self.deferred.insert(position, Deferred { end, result, reply: Rc::clone(&reply) });
+        Submitted::Accepted { reply, position: Some(position) }
+    }
+
     /// Removes the call at `position`, if it still waits.
     pub(super) fn cancel(&mut self, position: u64) {
         self.waiting.remove(&position);
-        self.refused.remove(&position);
+        self.deferred.remove(&position);
     }
 
     pub(super) fn add_handle(&mut self) {
@@ -199,6 +215,11 @@ impl State {
     pub(super) fn next_key(&mut self) -> u64 {
         self.last_key += 1;
         self.last_key
+    }
+
+    /// Fails if the log is closed or poisoned.
+    pub(super) fn check_usable(&self) -> Result<(), Failure> {
+        self.end.clone().map_or_else(|| self.log.check_poison(), Err)
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -237,9 +258,17 @@ impl State {
                 Change::Batch(copies) => {
                     let records: Vec<_> =
                         copies.iter().map(|(record, payload)| record.with_payload(payload)).collect();
-                    self.log.stage(&records)
+                    self.log.stage(&records).inspect(|_| self.log.count_appended(&records))
                 }
                 Change::State(slot, record) => self.log.stage_state(*slot, record).map(|()| record.index),
+                Change::Snapshot(mark) => match self.log.stage_snapshot(mark) {
+                    Ok(true) => Ok(mark.index),
+                    Ok(false) => Err(StageError::Full),
+                    Err(error) => {
+                        front.remove().1.send(Ok(Err(error.into())), &mut self.woken);
+                        continue;
+                    }
+                },
             };
             match staged {
                 Ok(first) => {
@@ -249,7 +278,10 @@ impl State {
                 Err(StageError::Append(error)) => {
                     let (position, (_, reply)) = front.remove_entry();
                     match self.awaited_end(&error) {
-                        Some(end) => drop(self.refused.insert(position, Refused { end, error, reply })),
+                        Some(end) => {
+                            self.deferred
+                                .insert(position, Deferred { end, result: Err(error.into()), reply });
+                        }
                         None => reply.send(Ok(Err(error.into())), &mut self.woken),
                     }
                 }
@@ -263,6 +295,11 @@ impl State {
         self.waiting.is_empty().then_some(self.staged.len())
     }
 
+    /// The number of changes that are not durable yet.
+    pub(super) fn staged_len(&self) -> usize {
+        self.staged.len()
+    }
+
     /// Completes the core's operation, and answers the changes that it has made durable or removed.
     pub(super) fn handle_completion(&mut self, op: Op, outcome: io::Result<u64>) -> Result<(), Failure> {
         let completed = self.log.handle_completion(op, outcome);
@@ -271,18 +308,16 @@ impl State {
         for change in self.staged.drain(..count) {
             change.reply.send(Ok(Ok(change.first)), &mut self.woken);
         }
-        self.answer_refused(|refused| {
-            (refused.end <= durable).then(|| Ok(Err(refused.error.clone().into())))
-        });
+        self.answer_deferred(|call| (call.end <= durable).then(|| Ok(call.result.clone())));
         if let Err(failure) = &completed {
             let kept_end = if failure.is_retryable() { self.log.end_watermark() } else { durable };
             let kept = self.staged.partition_point(|change| change.end <= kept_end);
             for change in self.staged.drain(kept..) {
                 change.reply.send(Err(failure.clone()), &mut self.woken);
             }
-            self.answer_refused(|refused| (refused.end > kept_end).then(|| Err(failure.clone())));
+            self.answer_deferred(|call| (call.end > kept_end).then(|| Err(failure.clone())));
         }
-        self.wake_watchers();
+        self.wake_watchers(completed.is_err());
         completed
     }
 
@@ -314,32 +349,37 @@ impl State {
         for reply in staged.chain(self.exclusive.take()).chain(waiting) {
             reply.send(Err(failure.clone()), &mut self.woken);
         }
-        self.answer_refused(|_| Some(Err(failure.clone())));
-        self.wake_watchers();
+        self.answer_deferred(|_| Some(Err(failure.clone())));
+        self.wake_watchers(true);
     }
 
     /// The LSN that must be durable before a caller gets `error`, if it has to wait.
     fn awaited_end(&self, error: &AppendError) -> Option<Lsn> {
-        let waits =
-            matches!(error, AppendError::Index { .. }) && self.log.durable_next() < self.log.next_index();
+        let waits = self.log.must_sync_before(error, self.log.next_index());
         self.staged.back().filter(|_| waits).map(|change| change.end)
     }
 
-    /// Answers each refused call for which `outcome` returns a value.
-    fn answer_refused(&mut self, outcome: impl Fn(&Refused) -> Option<Outcome>) {
-        self.refused.retain(|_, refused| {
-            let Some(outcome) = outcome(refused) else { return true };
-            refused.reply.send(outcome, &mut self.woken);
+    /// Answers each deferred call for which `outcome` returns a value.
+    fn answer_deferred(&mut self, outcome: impl Fn(&Deferred) -> Option<Outcome>) {
+        self.deferred.retain(|_, call| {
+            let Some(outcome) = outcome(call) else { return true };
+            call.reply.send(outcome, &mut self.woken);
             false
         });
     }
 
     fn push_staged(&mut self, first: Index, reply: Rc<Reply>) {
-        self.staged.push_back(Staged { end: self.log.end_watermark(), first, reply });
+        self.staged.push_back(Staged {
+            end: self.log.end_watermark(),
+            first,
+            next: self.log.next_index(),
+            reply,
+        });
     }
 
-    fn wake_watchers(&mut self) {
-        self.woken.extend(std::mem::take(&mut self.watchers).into_values());
+    fn wake_watchers(&mut self, has_failed: bool) {
+        let truncations = (!has_failed).then(|| self.log.truncations().count());
+        self.woken.extend(self.watchers.take_due(self.log.durable_next(), truncations));
     }
 }
 

@@ -1,8 +1,10 @@
 //! The task of a shared log, which performs all operations that change its files.
 
 use std::future::poll_fn;
+use std::ops::ControlFlow;
 use std::rc::{Rc, Weak};
 use std::task::Poll;
+use std::time::Duration;
 
 use samestep_provider_traits::{StorageProvider, TaskProvider};
 use samestep_replay_traits::Index;
@@ -10,17 +12,22 @@ use samestep_replay_traits::Index;
 use super::shared::Shared;
 use super::state::{Exclusive, Job, State};
 use crate::disk::provider::ProviderDisk;
-use crate::error::{Failure, TruncateError};
+use crate::error::{Failure, RestartError, TruncateError};
 use crate::format::to_u64;
-use crate::log::Log;
+use crate::log::commit::delay::CommitDelay;
+use crate::log::commit::procedure::Procedure;
 use crate::op::Op;
 
 /// The task's reference to the log. It is weak, so that an idle task does not keep the log in memory.
 struct Owner<S: StorageProvider>(Weak<Shared<S>>);
 
 /// The task while it has jobs.
-struct Worker<'a, S: StorageProvider> {
+struct Worker<'a, S: StorageProvider, T> {
     shared: &'a Shared<S>,
+    tasks: &'a T,
+    delay: &'a mut CommitDelay,
+    /// The time at which the open group began to wait for the one before it, or for more callers.
+    waits_since: Option<Duration>,
     disk: ProviderDisk<S>,
 }
 
@@ -32,11 +39,13 @@ pub(super) fn run<S: StorageProvider, T: TaskProvider>(
     // Created here, because the future may be dropped before its first poll.
     let owner = Owner(Rc::downgrade(shared));
     async move {
+        let mut delay = CommitDelay::default();
         while let Some(shared) = owner.next_calls().await {
             let disk = shared.disk.take().expect("only the log's task may take its files");
-            let mut worker = Worker { shared: &shared, disk };
+            let mut worker =
+                Worker { shared: &shared, tasks: &tasks, delay: &mut delay, waits_since: None, disk };
             while let Some(job) = shared.update(State::next_job) {
-                worker.perform_job(job, &tasks).await;
+                worker.perform_job(job).await;
             }
             if shared.state().is_closed() || !shared.state().has_handles() {
                 return;
@@ -75,11 +84,11 @@ impl<S: StorageProvider> Drop for Owner<S> {
     }
 }
 
-impl<S: StorageProvider> Worker<'_, S> {
-    async fn perform_job(&mut self, job: Job, tasks: &impl TaskProvider) {
+impl<S: StorageProvider, T: TaskProvider> Worker<'_, S, T> {
+    async fn perform_job(&mut self, job: Job) {
         match job {
             Job::Commit => {
-                self.gather(tasks).await;
+                self.gather().await;
                 let _sent_to_the_group = self.commit().await;
             }
             Job::Unblock(position) => {
@@ -92,8 +101,12 @@ impl<S: StorageProvider> Worker<'_, S> {
                 self.shared.update(|state| state.finish_exclusive(Ok(outcome)));
             }
             Job::Run(Exclusive::Prune(index)) => {
-                let outcome = self.request(|log| log.prune_through(index)).await.map(|()| Ok(index));
+                let outcome = self.run(Procedure::prune(index)).await.map(|()| Ok(index));
                 self.shared.update(|state| state.finish_exclusive(outcome));
+            }
+            Job::Run(Exclusive::Restart(first)) => {
+                let outcome = self.restart(first).await.map(|()| first).map_err(Into::into);
+                self.shared.update(|state| state.finish_exclusive(Ok(outcome)));
             }
             Job::Run(Exclusive::Close) => {
                 let outcome = self.close().await.map(|()| Ok(Index::new(0)));
@@ -109,20 +122,49 @@ impl<S: StorageProvider> Worker<'_, S> {
     }
 
     /// Lets the other tasks run, for as long as they add to the group. Among them are the callers of the last sync,
-    /// and the handlers of all requests that have arrived.
-    async fn gather(&self, tasks: &impl TaskProvider) {
+    /// and the handlers of all requests that have arrived. Then waits for the callers that are still missing.
+    async fn gather(&mut self) {
         let mut len = self.shared.state().open_group_len();
         for _ in 0..YIELDS_MAX {
-            tasks.yield_to_io().await;
-            let before = len;
-            len = self.shared.update(|state| {
-                state.stage_waiting();
-                state.open_group_len()
-            });
+            let before = std::mem::replace(&mut len, self.yield_to_callers().await);
             if len.is_none() || len == before {
-                return;
+                break;
             }
         }
+        // A full group cannot grow, and without a clock no wait can end.
+        let (Some(mut len), Some(started)) = (len, self.tasks.clock_now()) else { return };
+        self.delay.set_waiting(len);
+        let missing = self.delay.missing();
+        // The count ends the wait if the clock stands still.
+        for _ in 0..WAITING_YIELDS_MAX {
+            if self.delay.missing() == 0 {
+                break;
+            }
+            self.waits_since.get_or_insert(started);
+            if self.now().saturating_sub(started) >= self.delay.max_wait() {
+                break;
+            }
+            let Some(grown) = self.yield_to_callers().await else { return };
+            len = grown;
+            self.delay.set_waiting(len);
+        }
+        if self.delay.missing() > 0 {
+            self.delay.give_up(missing);
+        }
+        self.delay.start();
+    }
+
+    /// Returns [`State::open_group_len`] after the other tasks have run.
+    async fn yield_to_callers(&self) -> Option<usize> {
+        self.tasks.yield_to_io().await;
+        self.shared.update(|state| {
+            state.stage_waiting();
+            state.open_group_len()
+        })
+    }
+
+    fn now(&self) -> Duration {
+        self.tasks.clock_now().unwrap_or_default()
     }
 
     /// Makes everything durable that is staged now.
@@ -151,23 +193,31 @@ impl<S: StorageProvider> Worker<'_, S> {
         Ok(self.commit().await?)
     }
 
-    async fn close(&mut self) -> Result<(), Failure> {
-        let mut result = Ok(());
-        for step in Log::CLOSING_STEPS {
-            if result.is_ok() {
-                result = self.request(step).await;
-            }
-        }
-        let active = self.shared.state().log.active_segment();
-        result.and(self.disk.close_log(active).await)
+    async fn restart(&mut self, first: Index) -> Result<(), RestartError> {
+        let restart = Procedure::restart(&self.shared.state().log, first)?;
+        Ok(self.run(restart).await?)
     }
 
-    /// Makes a request, and performs operations until there are none. Those after a failure clean up.
-    async fn request(
-        &mut self,
-        request: impl FnOnce(&mut Log) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
-        let mut result = self.shared.update(|state| request(&mut state.log));
+    async fn close(&mut self) -> Result<(), Failure> {
+        let result = self.run(Procedure::close()).await;
+        let files = self.shared.state().log.open_files();
+        result.and(self.disk.close_log(files).await)
+    }
+
+    async fn run(&mut self, mut procedure: Procedure) -> Result<(), Failure> {
+        let mut last = Ok(());
+        loop {
+            last = match self.shared.update(|state| procedure.advance(&mut state.log, last)) {
+                ControlFlow::Continue(()) => self.perform_all().await,
+                ControlFlow::Break(result) if procedure.repeats_after(&result) => Ok(()),
+                ControlFlow::Break(result) => return result,
+            };
+        }
+    }
+
+    /// Performs operations until there are none, and returns the first failure. Those after a failure clean up.
+    async fn perform_all(&mut self) -> Result<(), Failure> {
+        let mut result = Ok(());
         while let Some(op) = self.shared.update(|state| state.log.poll_op()) {
             result = result.and(self.perform(op).await);
         }
@@ -175,6 +225,7 @@ impl<S: StorageProvider> Worker<'_, S> {
     }
 
     async fn perform(&mut self, op: Op) -> Result<(), Failure> {
+        let commit = self.shared.state().log.commit_in_flight().map(|commit| (commit, self.now()));
         let (op, outcome) = match op {
             Op::WriteAt { file, offset, ref buf } if self.shared.state().log.is_preallocating() => {
                 let outcome = self.disk.write_zeros(file, offset, to_u64(buf.len())).await;
@@ -186,9 +237,30 @@ impl<S: StorageProvider> Worker<'_, S> {
         if let Op::Remove { file: removed } = op {
             self.shared.readers.evict(|file| file == removed);
         }
-        self.shared.update(|state| state.handle_completion(op, outcome))
+        let Some((commit, started)) = commit else {
+            return self.shared.update(|state| state.handle_completion(op, outcome));
+        };
+        let took = self.now().saturating_sub(started);
+        let slow = self.shared.update(|state| {
+            let callers = state.staged_len();
+            state.handle_completion(op, outcome)?;
+            if let Some(since) = self.waits_since.take_if(|_| commit.writes()) {
+                state.log.count_queue_wait(started.saturating_sub(since));
+            }
+            if commit.syncs() {
+                self.delay.set_waiting(callers);
+                self.delay.handle_sync(took);
+                // The next group has begun during this operation.
+                self.waits_since = (state.staged_len() > 0).then_some(started);
+            }
+            Ok(state.log.count_commit(commit, took))
+        })?;
+        slow.inspect(|slow| slow.report(took));
+        Ok(())
     }
 }
 
 /// Maximum number of yields before a group is written, so that a steady stream of appends cannot delay it.
 const YIELDS_MAX: usize = 8;
+/// The same while the group waits for missing callers.
+const WAITING_YIELDS_MAX: usize = 4096;

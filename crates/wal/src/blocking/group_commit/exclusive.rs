@@ -1,10 +1,17 @@
 //! Exclusive access, for calls that need several steps during which no other thread stages or leads.
 
+use std::ops::ControlFlow;
+
 use crate::blocking::group_commit::outcomes::Outcomes;
 use crate::blocking::group_commit::{Shared, WalState};
 use crate::blocking::sync::MutexGuard;
 use crate::disk::Disk;
 use crate::error::Failure;
+use crate::log::commit::procedure::Procedure;
+use crate::op::{DiskError, Op};
+
+/// The main lock, and the first failure of the operations that were performed.
+pub(crate) type Led<'a> = (MutexGuard<'a, WalState>, Result<(), Failure>);
 
 /// The effect of an exclusive call on the next index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +59,42 @@ impl<D: Disk> Shared<D> {
             self.start_interval(&state);
         }
         state
+    }
+
+    /// Runs `procedure` once, with exclusive access. `lead` performs the operations of each step.
+    pub(crate) fn run_procedure<'a>(
+        (mut state, mut last): Led<'a>,
+        procedure: &mut Procedure,
+        mut lead: impl FnMut(MutexGuard<'a, WalState>, &Procedure) -> Led<'a>,
+    ) -> Led<'a> {
+        loop {
+            match procedure.advance(&mut state.log, last) {
+                ControlFlow::Continue(()) => (state, last) = lead(state, procedure),
+                ControlFlow::Break(result) => return (state, result),
+            }
+        }
+    }
+
+    /// Makes everything durable, and closes the log and its files. The log's own threads must do no more work.
+    pub(crate) fn close(&self) -> Result<(), Failure> {
+        self.lock().check_open()?;
+        let acquired = self.acquire_exclusive(Exclusive::MovesIndices);
+        if acquired.0.is_closed {
+            drop(self.release(acquired.0));
+            return Err(Failure::Closed);
+        }
+        let (state, mut result) =
+            Self::run_procedure(acquired, &mut Procedure::close(), |state, _| self.lead_all(state));
+        let files = state.log.open_files();
+        self.finish_close(state);
+        let mut disk = self.disk();
+        for file in files {
+            let mut op = Op::Close { file };
+            let outcome = disk.perform(&mut op);
+            let closed = outcome.map(drop).map_err(|error| Failure::Poisoned(DiskError::new(&op, error)));
+            result = result.and(closed);
+        }
+        result
     }
 
     /// Marks the log as closed, so that every later call fails, and wakes all waiting threads.

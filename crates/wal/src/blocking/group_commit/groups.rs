@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::blocking::group::Group;
-use crate::blocking::group_commit::delay::CommitDelay;
 use crate::blocking::group_commit::outcomes::Outcomes;
 use crate::error::Failure;
 use crate::id::Lsn;
+use crate::log::commit::delay::CommitDelay;
 
 /// The groups that callers may wait for. A record without such a caller is in no group.
 #[derive(Debug, Default)]

@@ -7,7 +7,6 @@ use crate::blocking::group_commit::{Fields, Shared, WalState, wait};
 use crate::blocking::sync::MutexGuard;
 use crate::disk::Disk;
 use crate::error::Failure;
-use crate::log::Log;
 use crate::op::Op;
 use crate::options::CommitPolicy;
 
@@ -35,18 +34,6 @@ impl<D: Disk> Shared<D> {
         state: MutexGuard<'a, WalState>,
     ) -> (MutexGuard<'a, WalState>, Result<(), Failure>) {
         self.lead(state, |_| false)
-    }
-
-    /// Runs `request`, and performs all operations that it causes.
-    pub(crate) fn lead_request<'a>(
-        &'a self,
-        mut state: MutexGuard<'a, WalState>,
-        request: impl FnOnce(&mut Log) -> Result<(), Failure>,
-    ) -> (MutexGuard<'a, WalState>, Result<(), Failure>) {
-        match request(&mut state.log) {
-            Ok(()) => self.lead_all(state),
-            refused => (state, refused),
-        }
     }
 
     /// Performs operations until `goal` is reached and another thread can continue, or until there are none. Returns
@@ -138,18 +125,12 @@ impl<D: Disk> Shared<D> {
         mut op: Op,
         outcomes: &mut Outcomes,
     ) -> (MutexGuard<'a, WalState>, Result<(), Failure>) {
-        let of_records = state.log.is_committing();
-        let (segment, durable) = (state.log.active_segment(), state.log.durable_next());
+        let commit = state.log.commit_in_flight();
         drop(state);
-        let started = of_records.then(|| self.clock.now());
+        let started = commit.map(|_| self.clock.now());
         let outcome = disk.perform(&mut op);
         let took = started.map(|started| self.clock.now().saturating_sub(started));
-        let bytes = match &op {
-            Op::WriteAt { buf, .. } => Some(buf.len()),
-            _ => None,
-        };
         state = self.lock();
-        let is_ok = outcome.is_ok();
         let is_removal = state.log.is_removing();
         let next = state.log.next_index();
         let completed = state.log.handle_completion_keeping(op, outcome);
@@ -161,18 +142,22 @@ impl<D: Disk> Shared<D> {
             Err(failure) if is_removal && failure.is_retryable() => {}
             Err(failure) => state.handle_failure(failure, outcomes),
         }
-        if let (Some(took), Some(started), true) = (took, started, is_ok) {
-            state.count_commit(started, took, bytes, durable);
-            if bytes.is_none()
-                && let Some(slow) = self.slow_sync.as_ref().filter(|slow| took >= slow.threshold)
-            {
-                state.metrics.slow_syncs += 1;
+        if let (Some(commit), Some(took), Some(started), Ok(())) = (commit, took, started, &completed) {
+            let Fields { log, groups, .. } = &mut **state;
+            if commit.writes() {
+                for since in groups.take_wait_starts(log.written_watermark()) {
+                    log.count_queue_wait(started.saturating_sub(since));
+                }
+            }
+            if commit.syncs() {
+                groups.delay.handle_sync(took);
+            }
+            if let Some(slow) = log.count_commit(commit, took) {
                 drop(state);
                 slow.report(took);
                 state = self.lock();
             }
         }
-        state.metrics.rotations += u64::from(state.log.active_segment() != segment);
         state.settle_durable(outcomes);
         (state, completed)
     }

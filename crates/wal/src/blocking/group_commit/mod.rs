@@ -10,7 +10,7 @@
 //! all, without a lock, it wakes the other threads of its group.
 //!
 //! Threads that a sync has woken soon append again. So the standby of the next group waits for them, and the last
-//! of them leads: see [`delay::CommitDelay`].
+//! of them leads: see [`CommitDelay`](crate::log::commit::delay::CommitDelay).
 
 use std::ops::Range;
 use std::sync::{Arc, PoisonError};
@@ -20,7 +20,7 @@ use samestep_replay_traits::Index;
 use crate::blocking::clock::Clock;
 use crate::blocking::group::Group;
 pub(crate) use crate::blocking::group_commit::claims::{Claim, Obstacle};
-pub(crate) use crate::blocking::group_commit::exclusive::Exclusive;
+pub(crate) use crate::blocking::group_commit::exclusive::{Exclusive, Led};
 use crate::blocking::group_commit::losses::LossCounter;
 pub(crate) use crate::blocking::group_commit::losses::LossCursor;
 pub(crate) use crate::blocking::group_commit::state::{Fields, WalState};
@@ -31,12 +31,11 @@ use crate::error::{AppendError, Failure};
 use crate::id::Lsn;
 use crate::log::{Log, StageError};
 use crate::op::{FileName, Op};
-use crate::options::{CommitPolicy, SlowSync};
+use crate::options::CommitPolicy;
 use crate::record::NewRecord;
 
 mod backlog;
 mod claims;
-mod delay;
 mod exclusive;
 mod groups;
 mod lead;
@@ -69,15 +68,14 @@ pub(crate) struct Shared<D> {
     pub(crate) last_loss: LossCounter,
     pub(crate) clock: Clock,
     pub(crate) policy: CommitPolicy,
-    slow_sync: Option<SlowSync>,
     /// Each public call checks this before it takes any lock.
     pub(crate) owner: OwnerProcess,
 }
 
 impl<D: Disk> Shared<D> {
-    pub(crate) fn new(log: Log, disk: D, recoveries: u64) -> Self {
-        let (policy, slow_sync) = (log.options().commit, log.options().slow_sync.clone());
-        let fields = Fields::new(log, recoveries);
+    pub(crate) fn new(log: Log, disk: D) -> Self {
+        let policy = log.options().commit;
+        let fields = Fields::new(log);
         let last_loss = LossCounter::default();
         // The opening thread often syncs or closes for the others.
         last_loss.register_thread();
@@ -93,7 +91,6 @@ impl<D: Disk> Shared<D> {
             last_loss,
             clock: Clock::start(),
             policy,
-            slow_sync,
             owner: OwnerProcess::current(),
         }
     }
@@ -136,18 +133,23 @@ impl<D: Disk> Shared<D> {
     }
 
     /// Calls `add_frames` until it has staged something, and in between waits for capacity or frees it. Returns the
-    /// lock, the position of the frames, and the result of `add_frames`.
+    /// lock, the position of the frames, and the result of `add_frames`. `is_durable`: the call is durable on return.
     pub(crate) fn stage<'a, T>(
         &'a self,
         mut state: MutexGuard<'a, WalState>,
+        is_durable: bool,
         mut add_frames: impl FnMut(&mut Log) -> Result<T, StageError>,
     ) -> Result<(MutexGuard<'a, WalState>, Range<Lsn>, T), AppendError> {
         loop {
             state.check_open()?;
             let start = state.log.end_watermark();
-            if let Some(staged) = self.try_stage(&mut state, &mut add_frames)? {
-                let frames = start..state.log.end_watermark();
-                return Ok((state, frames, staged));
+            match self.try_stage(&mut state, &mut add_frames) {
+                Ok(Some(staged)) => {
+                    let frames = start..state.log.end_watermark();
+                    return Ok((state, frames, staged));
+                }
+                Ok(None) => {}
+                Err(error) => return Err(self.refuse(state, error, is_durable)),
             }
             let result;
             (state, result) = self.reserve(state);
@@ -160,22 +162,44 @@ impl<D: Disk> Shared<D> {
     pub(crate) fn stage_ticket<'a>(
         &'a self,
         records: &[NewRecord<'_>],
+        is_durable: bool,
     ) -> Result<(MutexGuard<'a, WalState>, Index, Arc<Group>), AppendError> {
         let mut state = self.enter()?;
         loop {
             state.check_open()?;
-            if let Some(first) = self.try_stage(&mut state, |log| log.stage(records))? {
-                let group = state.join(&self.clock);
-                return Ok((state, first, group));
-            }
-            if let Some((first, group)) = state.defer(records)? {
-                self.notify_staged(&state, true);
-                return Ok((state, first, group));
+            let accepted = match self.try_stage(&mut state, |log| log.stage(records)) {
+                Ok(Some(first)) => Ok(Some((first, state.join(&self.clock)))),
+                Ok(None) => state.defer(records).inspect(|deferred| {
+                    if deferred.is_some() {
+                        self.notify_staged(&state, true);
+                    }
+                }),
+                Err(error) => Err(error),
+            };
+            match accepted {
+                Ok(Some((first, group))) => return Ok((state, first, group)),
+                Ok(None) => {}
+                Err(error) => return Err(self.refuse(state, error, is_durable)),
             }
             let result;
             (state, result) = self.reserve(state);
             result?;
         }
+    }
+
+    /// Returns the error of a refused append, after the sync that [`Log::must_sync_before`] demands.
+    #[cold]
+    fn refuse<'a>(
+        &'a self,
+        mut state: MutexGuard<'a, WalState>,
+        error: AppendError,
+        is_durable: bool,
+    ) -> AppendError {
+        if !is_durable || !state.log.must_sync_before(&error, state.next_index()) {
+            return error;
+        }
+        let group = state.newest_group(&self.clock);
+        self.wait(state, &group).map_or_else(AppendError::from, |()| error)
     }
 
     /// Calls `add_frames`, unless an exclusive call or the backlog comes first. Returns `None` if nothing was staged.

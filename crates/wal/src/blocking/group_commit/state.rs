@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 use std::slice;
 use std::sync::Arc;
-use std::time::Duration;
 
 use samestep_replay_traits::Index;
 
 use crate::blocking::clock::Clock;
+use crate::blocking::closing::Closing;
 use crate::blocking::group::Group;
 use crate::blocking::group_commit::backlog::Backlog;
 use crate::blocking::group_commit::groups::Groups;
@@ -16,10 +16,8 @@ use crate::blocking::group_commit::losses::Losses;
 use crate::blocking::group_commit::outcomes::Outcomes;
 use crate::blocking::group_commit::workers::Background;
 use crate::blocking::group_commit::{Claim, Exclusive};
-use crate::blocking::metrics::Metrics;
 use crate::blocking::truncation_chain::TruncationChain;
 use crate::error::Failure;
-use crate::format::to_u64;
 use crate::log::Log;
 use crate::record::NewRecord;
 
@@ -58,7 +56,8 @@ pub(crate) struct Fields {
     pub(crate) paused: Option<Arc<Group>>,
     /// The last failure after which the log was still usable.
     retryable: Option<Failure>,
-    pub(crate) metrics: Metrics,
+    /// The last handle is dropped, and the background thread closes the log before it ends.
+    pub(crate) closing: Option<Closing>,
 }
 
 impl WalState {
@@ -80,7 +79,7 @@ impl WalState {
         }
         debug_assert!(*fast_until == fields.fast_until(), "the limit must be current");
         let index = fields.log.stage_fast(record, *fast_until)?;
-        fields.count_appended(slice::from_ref(record));
+        fields.log.count_appended(slice::from_ref(record));
         Some(index)
     }
 }
@@ -103,7 +102,7 @@ impl DerefMut for WalState {
 }
 
 impl Fields {
-    pub(super) fn new(log: Log, recoveries: u64) -> Self {
+    pub(super) fn new(log: Log) -> Self {
         Self {
             log,
             backlog: None,
@@ -121,7 +120,7 @@ impl Fields {
             losses: Losses::default(),
             paused: None,
             retryable: None,
-            metrics: Metrics { recoveries, ..Metrics::default() },
+            closing: None,
         }
     }
 
@@ -221,33 +220,5 @@ impl Fields {
         // The first unsynced record wakes the background thread. Any record may wake a watcher or the preparer.
         let wakes_none = self.log.has_unsynced() && self.watchers == 0 && !self.background.preparer_sleeps;
         if is_open && wakes_none && self.claims.is_empty() { self.log.fast_until() } else { 0 }
-    }
-
-    /// `durable` is what [`Log::durable_next`] returned before the operation.
-    pub(super) fn count_commit(
-        &mut self,
-        started: Duration,
-        took: Duration,
-        bytes: Option<usize>,
-        durable: Index,
-    ) {
-        if let Some(bytes) = bytes {
-            self.metrics.write_latency_ns.record_duration(took);
-            self.metrics.group_bytes.record(to_u64(bytes));
-            for since in self.groups.take_wait_starts(self.log.written_watermark()) {
-                self.metrics.queue_wait_ns.record_duration(started.saturating_sub(since));
-            }
-            return;
-        }
-        self.groups.delay.handle_sync(took);
-        self.metrics.sync_latency_ns.record_duration(took);
-        let records = self.log.durable_next().get().saturating_sub(durable.get());
-        self.metrics.group_records.record(records);
-    }
-
-    #[inline]
-    pub(crate) fn count_appended(&mut self, records: &[NewRecord<'_>]) {
-        self.metrics.appended_records += to_u64(records.len());
-        self.metrics.appended_bytes += records.iter().map(|record| to_u64(record.payload.len())).sum::<u64>();
     }
 }

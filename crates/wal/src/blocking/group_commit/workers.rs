@@ -11,14 +11,11 @@ use crate::options::CommitPolicy;
 
 /// Flags of the background thread and of the thread that preallocates segments.
 #[derive(Clone, Copy, Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "the flags belong to two threads")]
 pub(crate) struct Background {
     pub(crate) sleeps: bool,
     /// The thread that preallocates segments sleeps.
     pub(super) preparer_sleeps: bool,
     pub(crate) must_stop: bool,
-    /// The background thread has dropped the last handle, and writes the buffer before it ends.
-    pub(crate) must_write_buffer: bool,
 }
 
 impl<D: Disk> Shared<D> {

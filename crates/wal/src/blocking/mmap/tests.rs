@@ -101,7 +101,7 @@ fn mapped_segments_return_the_same_entries() {
         assert_eq!(bytes, expected, "slices of a map outlive the file's name and the log");
     }
     let (mut wal, _) = Wal::open(&dir, options()).unwrap();
-    assert_eq!(sequential(&mut wal, 1).0.len(), 6);
+    assert_eq!(sequential(&mut wal, 0).0.len(), 6);
 }
 
 /// Corruption is found before a segment is mapped, even in dead entries. The file's mode then stays unchanged.

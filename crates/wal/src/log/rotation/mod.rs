@@ -233,6 +233,7 @@ impl Log {
             )
         };
         self.rotator.in_place = None;
+        self.metrics.rotations += 1;
         let old = std::mem::replace(&mut self.active, new);
         if header.first_index < old.view.next_index() {
             self.truncations.push(header.first_index);

@@ -59,6 +59,12 @@ impl ScheduledDisk {
         self.disk.image()
     }
 
+    /// Writes the buffer of `wal`, and ends its process.
+    pub(super) fn kill(&self, wal: Arc<crate::Wal<Hooked>>) {
+        let _may_fail = wal.flush();
+        self.disk.kill(wal);
+    }
+
     /// Releases the lock, as the system does when a process ends.
     pub(super) fn unlock(&self) {
         self.disk.unlock();

@@ -203,10 +203,8 @@ fn run(scripts: Vec<Vec<(usize, Step)>>, commit: CommitPolicy, shares_handle: bo
         run_script(wal, &same_disk, thread, &scripts[usize::from(thread)], &all);
     }));
     let durable = wal.durable_index();
-    // As in a kill, nothing is closed.
-    drop(wal);
+    disk.kill(wal);
     disk.set_faults(Faults::default());
-    disk.unlock();
     let wal = open(&disk, commit, 6, seed);
     let first = wal.first_index().unwrap_or(wal.next_index());
     let entries = replay(&wal, first).unwrap();

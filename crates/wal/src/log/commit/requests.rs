@@ -6,7 +6,7 @@ use crate::log::Active;
 
 /// How far the active segment must be written and synced. Offsets are in its file.
 #[derive(Debug, Default)]
-pub(super) struct CommitRequests {
+pub(in crate::log) struct CommitRequests {
     /// Offset up to which a write is requested.
     flush_to: Option<u64>,
     /// Offset up to which a sync is requested.
@@ -19,73 +19,73 @@ pub(super) struct CommitRequests {
 }
 
 impl CommitRequests {
-    pub(super) fn request_flush(&mut self, to: u64) {
+    pub(in crate::log) fn request_flush(&mut self, to: u64) {
         self.flush_to = Some(to);
     }
 
-    pub(super) fn request_sync(&mut self, to: u64) {
+    pub(in crate::log) fn request_sync(&mut self, to: u64) {
         self.sync_to = Some(to);
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::log) fn is_empty(&self) -> bool {
         self.flush_to.is_none() && self.sync_to.is_none()
     }
 
     /// Whether the open group must be written now.
-    pub(super) fn wants_write(&self, active: &Active) -> bool {
+    pub(in crate::log) fn wants_write(&self, active: &Active) -> bool {
         self.flush_to.max(self.sync_to).is_some_and(|to| active.written < to) && !self.is_sync_due
     }
 
     /// Whether a sync is requested for bytes that are written and not durable.
-    pub(super) fn wants_sync(&self, active: &Active) -> bool {
+    pub(in crate::log) fn wants_sync(&self, active: &Active) -> bool {
         self.sync_to.is_some_and(|to| active.durable < to.min(active.written))
     }
 
-    pub(super) fn handle_written(&mut self, active: &Active) {
+    pub(in crate::log) fn handle_written(&mut self, active: &Active) {
         self.is_sync_due = self.sync_to.is_some_and(|to| active.durable < to);
     }
 
-    pub(super) fn handle_synced(&mut self) {
+    pub(in crate::log) fn handle_synced(&mut self) {
         self.is_sync_due = false;
     }
 
     /// Drops the request for a write if it is fulfilled.
-    pub(super) fn retire_flush(&mut self, active: &Active) {
+    pub(in crate::log) fn retire_flush(&mut self, active: &Active) {
         self.flush_to.take_if(|to| *to <= active.written);
     }
 
     /// Drops the request for a sync if it is fulfilled.
-    pub(super) fn retire_sync(&mut self, active: &Active) {
+    pub(in crate::log) fn retire_sync(&mut self, active: &Active) {
         self.sync_to.take_if(|to| *to <= active.durable);
     }
 
-    pub(super) fn cancel_sync(&mut self) {
+    pub(in crate::log) fn cancel_sync(&mut self) {
         self.sync_to = None;
     }
 
     /// Limits the requests to the bytes that are written already.
-    pub(super) fn cancel_unwritten(&mut self, active: &Active) {
+    pub(in crate::log) fn cancel_unwritten(&mut self, active: &Active) {
         self.flush_to = None;
         self.sync_to = self.sync_to.map(|to| to.min(active.written));
     }
 
     /// Limits the requests to the bytes before `end`.
-    pub(super) fn limit(&mut self, end: u64) {
+    pub(in crate::log) fn limit(&mut self, end: u64) {
         self.flush_to = self.flush_to.map(|to| to.min(end));
         self.sync_to = self.sync_to.map(|to| to.min(end));
     }
 
     /// The highest offset of a request, or 0.
-    pub(super) fn end(&self) -> u64 {
+    pub(in crate::log) fn end(&self) -> u64 {
         self.flush_to.max(self.sync_to).unwrap_or(0)
     }
 
     /// Starts the sync interval at `now`, unless it is running. Returns the time at which it ends.
-    pub(super) fn start_interval(&mut self, now: Duration, interval: Duration) -> Duration {
+    pub(in crate::log) fn start_interval(&mut self, now: Duration, interval: Duration) -> Duration {
         self.unsynced_since.get_or_insert(now).saturating_add(interval)
     }
 
-    pub(super) fn stop_interval(&mut self) {
+    pub(in crate::log) fn stop_interval(&mut self) {
         self.unsynced_since = None;
     }
 }

@@ -1,4 +1,4 @@
-//! Decides whether a sync waits for more threads. Threads that append repeatedly come back soon after a sync
+//! Decides whether a sync waits for more callers. Threads and tasks that append repeatedly come back soon after a sync
 //! has woken them. If the next sync starts before that, they must wait for the one after it.
 //!
 //! This is a heuristic, based on the number of waiting threads and the duration of syncs. It decides only when a
@@ -25,6 +25,11 @@ impl CommitDelay {
     /// Counts one more waiting thread or future.
     pub(crate) fn arrive(&mut self) {
         self.waiting += 1;
+    }
+
+    /// Sets the number of waiting callers, for a driver that counts them itself.
+    pub(crate) fn set_waiting(&mut self, count: usize) {
+        self.waiting = count;
     }
 
     /// Removes `count` waiting threads and futures, because their group is settled.

@@ -2,8 +2,16 @@
 
 use std::time::Duration;
 
-/// A copy of the counters and histograms of a log, returned by [`Wal::metrics`](crate::Wal::metrics). They start at 0
-/// when the log is opened.
+use samestep_replay_traits::Index;
+
+use crate::format::to_u64;
+use crate::log::Log;
+use crate::log::next_op::InFlight;
+use crate::options::SlowSync;
+use crate::record::NewRecord;
+
+/// A copy of the counters and histograms of a log, returned by [`Wal::metrics`](crate::Wal::metrics) and
+/// [`LocalWal::metrics`](crate::LocalWal::metrics). They start at 0 when the log is opened.
 ///
 /// Counts and sums never decrease. So the difference between two copies describes the time between them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +39,71 @@ pub struct Metrics {
     /// Time for which a group of records waited to be written, in nanoseconds: from the first call that waits for the
     /// group's sync to the start of its write. Groups that did not have to wait are not counted.
     pub queue_wait_ns: Histogram,
+}
+
+/// A write or sync of records, from its start until it is counted.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Commit {
+    /// The size of the group, if the operation writes one.
+    written_bytes: Option<u64>,
+    syncs: bool,
+    /// [`Log::durable_next`] before the operation.
+    durable_next: Index,
+}
+
+impl Commit {
+    pub(crate) fn writes(self) -> bool {
+        self.written_bytes.is_some()
+    }
+
+    pub(crate) fn syncs(self) -> bool {
+        self.syncs
+    }
+}
+
+impl Log {
+    pub(crate) fn metrics(&self) -> &Metrics {
+        &self.metrics
+    }
+
+    /// The operation in flight, if it writes or syncs records.
+    pub(crate) fn commit_in_flight(&self) -> Option<Commit> {
+        let (written_bytes, syncs) = match self.in_flight? {
+            InFlight::WriteGroup { end, .. } => (Some(end - self.active.written), false),
+            InFlight::SyncGroup { .. } => (None, true),
+            _ => return None,
+        };
+        Some(Commit { written_bytes, syncs, durable_next: self.durable_next() })
+    }
+
+    /// Counts `commit`, which has succeeded. If it was a slow sync, returns the hook that the driver must call.
+    pub(crate) fn count_commit(&mut self, commit: Commit, took: Duration) -> Option<SlowSync> {
+        if let Some(bytes) = commit.written_bytes {
+            self.metrics.write_latency_ns.record_duration(took);
+            self.metrics.group_bytes.record(bytes);
+        }
+        if !commit.syncs {
+            return None;
+        }
+        let records = self.durable_next().get().saturating_sub(commit.durable_next.get());
+        self.metrics.sync_latency_ns.record_duration(took);
+        self.metrics.group_records.record(records);
+        let slow = self.options.slow_sync.as_ref().filter(|slow| took >= slow.threshold)?;
+        self.metrics.slow_syncs += 1;
+        Some(slow.clone())
+    }
+
+    /// Counts the time for which a group has waited for its write.
+    pub(crate) fn count_queue_wait(&mut self, waited: Duration) {
+        self.metrics.queue_wait_ns.record_duration(waited);
+    }
+
+    /// Counts records that got their indices.
+    #[inline]
+    pub(crate) fn count_appended(&mut self, records: &[NewRecord<'_>]) {
+        self.metrics.appended_records += to_u64(records.len());
+        self.metrics.appended_bytes += records.iter().map(|record| to_u64(record.payload.len())).sum::<u64>();
+    }
 }
 
 /// A histogram with one bucket per power of two. Bucket 0 counts zeros. Bucket *n* counts values of at least 2^(n-1)
