@@ -142,8 +142,9 @@ impl Drop for Server {
     }
 }
 
-const ROWS: [Row; 4] = [
+const ROWS: [Row; 5] = [
     Row { name: "set-50", command: "set", clients: 50, pipeline: 1, requests: 50_000 },
+    Row { name: "set-8", command: "set", clients: 8, pipeline: 1, requests: 20_000 },
     Row { name: "set-1", command: "set", clients: 1, pipeline: 1, requests: 5_000 },
     Row { name: "get-50", command: "get", clients: 50, pipeline: 1, requests: 60_000 },
     SET_PIPELINED,

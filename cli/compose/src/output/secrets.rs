@@ -112,9 +112,9 @@ fn replace_ends(text: &str, value: &str, name: &str) -> String {
     result
 }
 
-/// Replaces a short `value`. A number or a very short word can be a part of another one, so it must stand alone.
+/// Replaces a short `value`. A number or a very short word can be a part of another one, so it counts only as a whole word.
 fn replace_short(text: &str, value: &str, name: &str) -> String {
-    let must_stand_alone = value.chars().count() < WORD_CHARS_MIN || value.chars().all(char::is_numeric);
+    let needs_whole_word = value.chars().count() < WORD_CHARS_MIN || value.chars().all(char::is_numeric);
     let (mut result, mut end) = (String::new(), 0);
     for (at, _) in text.match_indices(value) {
         let (before, after) = (&text[..at], &text[at + value.len()..]);
@@ -122,7 +122,7 @@ fn replace_short(text: &str, value: &str, name: &str) -> String {
         // A text can be masked twice, which must not change the names in it.
         let is_in_name =
             before.trim_end_matches(|it: char| it.is_alphanumeric() || it == '_').ends_with("${");
-        if !(must_stand_alone && is_part || is_in_name) {
+        if !(needs_whole_word && is_part || is_in_name) {
             result.extend([&text[end..at], name]);
             end = at + value.len();
         }
