@@ -34,7 +34,7 @@ fn main() -> ExitCode {
         return code;
     }
     report_refused_threads();
-    let result = match Cli::parse() {
+    let result = match Cli::try_parse().unwrap_or_else(|error| args::with_upgrade_step(error).exit()) {
         Cli::Test(args) => search::run(&args),
         Cli::Up(args) => up::run(&args),
         Cli::Crash(args) => crash::run(&args),

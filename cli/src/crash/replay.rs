@@ -96,7 +96,7 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
         }
     }
     print(&text);
-    Ok(verdict.conclude(args.strict))
+    Ok(verdict.conclude())
 }
 
 /// Prints the system calls of the command until the crash, or those of the check.

@@ -36,7 +36,7 @@ pub(crate) fn replay(mut args: ReplayArgs) -> Result<u8> {
     let _kept = (args.gdb.is_none() || args.serve_gdb).then_some(build);
     let nodes: Vec<_> = [&mut args.gdb, &mut args.strace, &mut args.exec].into_iter().flatten().collect();
     if nodes.is_empty() {
-        return Ok(judge(&setup, &programs, &args)?.conclude(args.strict));
+        return Ok(judge(&setup, &programs, &args)?.conclude());
     }
     for node in nodes {
         LoneCommand::NODE.clone_into(node);

@@ -9,7 +9,7 @@ mod tests;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use samestep_sim::command::{NoteKind, save};
+use samestep_sim::command::{Doubt, Effect, NoteKind, save};
 
 use crate::Result;
 use crate::args::MergeArgs;
@@ -69,6 +69,11 @@ fn merge(mut inputs: Vec<Input>, mut problems: Vec<String>, is_strict: bool) -> 
     merged.is_strict = is_strict || reports().flat_map(|it| &it.shard).any(|shard| shard.strict);
     merged.verdict = Verdict::provisional(reports().any(Report::has_failed));
     merged.reason = doubt.filter(|_| !merged.has_failed());
+    if merged.reason.is_none() && !merged.has_failed() {
+        let runs_with =
+            |effect: Effect| merged.faults.values().filter_map(|it| it.get(effect.name())).max().copied();
+        merged.set_doubt(Doubt::of_requested_faults(runs_with));
+    }
     merged
 }
 

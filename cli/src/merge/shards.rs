@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use samestep_sim::command::Doubt;
+
 use super::Input;
 use crate::report::Verdict;
 
@@ -26,6 +28,8 @@ pub(super) fn check(inputs: &mut Vec<Input>) -> Vec<String> {
             problems.push(format!("{name} belongs to another search: its services, images, known causes, --seed or number of shards differ"));
         } else if let Some(first) = paths.insert(number, *path) {
             problems.push(format!("shard {number} of {count} is there twice: {} and {name}", first.display()));
+        } else if matches!(report.reason_kind, Some(Doubt::UnusedFault(_))) {
+            // One shard is enough to try a fault, so the sum decides.
         } else if shard.doubt.is_some() || (report.verdict == Verdict::Inconclusive && !shard.strict) {
             let reason = shard.doubt.as_deref().or(report.reason.as_deref()).unwrap_or("it is inconclusive");
             problems.push(format!("shard {number} of {count} ({name}): {reason}"));

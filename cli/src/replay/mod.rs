@@ -32,7 +32,7 @@ pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
     let replayer = format!("samestep replay{} {}", files.options(), word(args.failure.as_ref()));
     let searcher = format!("samestep test{}", files.options());
     let output = files.output(&project, directory)?;
-    Ok(repeat(&args, &project, &line, &output, [&replayer, &searcher])?.conclude(args.strict))
+    Ok(repeat(&args, &project, &line, &output, [&replayer, &searcher])?.conclude())
 }
 
 /// Repeats the run of a line with the option that [looks inside it](ReplayArgs::looks_inside). Returns the exit code.
@@ -76,6 +76,10 @@ pub(crate) fn repeat(
     let Some(check) = check else {
         return Ok(match run.failure {
             Some(_) => verdict_of_failure(&run, "the replayed run"),
+            None if run.has_fewer_tests => Verdict::Inconclusive(
+                "the saved run passes with fewer tests than a run without delays, so the failed test may skip itself when it is late"
+                    .to_owned(),
+            ),
             None if run.is_of_older_line && (search.similar_runs == Some(0) || !has_saved_cause) => {
                 Verdict::NotConfirmed(
                     "the replayed run passes, but its line is from an older release. No other run was made"

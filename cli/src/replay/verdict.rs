@@ -17,11 +17,10 @@ pub(crate) enum Verdict {
 
 impl Verdict {
     /// Prints the line, and returns the exit code.
-    pub(crate) fn conclude(self, is_strict: bool) -> u8 {
+    pub(crate) fn conclude(self) -> u8 {
         let (word, text, code) = match self {
             Self::Passed(text) => ("PASSED", text, 0),
-            // The scripts for earlier releases rely on this code.
-            Self::NotConfirmed(text) => ("NOT CONFIRMED", text, if is_strict { INCONCLUSIVE } else { 0 }),
+            Self::NotConfirmed(text) => ("NOT CONFIRMED", text, INCONCLUSIVE),
             Self::Inconclusive(text) => ("INCONCLUSIVE", text, INCONCLUSIVE),
             Self::Failed(text) => ("FAILED", text, 1),
         };

@@ -15,8 +15,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use samestep_sim::command::{
-    self, Abandoned, DiskFailure, Doubt, Effect, Evidence, KnownCause, Note, NoteKind, Property,
-    PropertyStatus, TestKind,
+    self, Abandoned, Doubt, Effect, Evidence, KnownCause, Note, NoteKind, Property, PropertyStatus, TestKind,
 };
 use serde::{Deserialize, Serialize};
 
@@ -187,8 +186,9 @@ impl Report {
             self.notes.extend(doubt.filter(|doubt| !self.notes.contains(doubt)));
             return;
         }
-        let of_strict =
-            self.gap().filter(|_| self.is_strict).map(|gap| format!("{gap}, and --strict is set"));
+        let is_unreached = self.properties.iter().any(|it| it.status == PropertyStatus::Unreached);
+        let of_strict = (self.is_strict && is_unreached)
+            .then(|| "an assertion or a test command was never reached, and --strict is set".to_owned());
         self.reason = self.reason.take().or(of_strict);
         self.verdict = if self.reason.is_some() { Verdict::Inconclusive } else { Verdict::Passed };
     }
@@ -239,19 +239,6 @@ impl Report {
             _ => self.to_json(),
         };
         Ok(command::replace_file(path, &text)?)
-    }
-
-    /// The first reason why `--strict` refuses a pass.
-    fn gap(&self) -> Option<String> {
-        let is_unreached = self.properties.iter().any(|it| it.status == PropertyStatus::Unreached);
-        let mut requested =
-            DiskFailure::ALL.map(DiskFailure::name).into_iter().chain([Effect::NewAddress.name()]);
-        let unused = requested
-            .find(|kind| self.faults.values().filter_map(|counts| counts.get(*kind)).max() == Some(&0));
-        let signalled = self.signalled.first_key_value();
-        (is_unreached.then(|| "an assertion or a test command was never reached".to_owned()))
-            .or(unused.map(|kind| format!("`{kind}` of `faults.with` acted in no run")))
-            .or(signalled.map(|(name, signal)| format!("{name} died by signal {signal} without any fault")))
     }
 
     /// Whether `samestep flaky` has made the runs.

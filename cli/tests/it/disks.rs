@@ -92,9 +92,9 @@ fn a_server_may_refuse_a_lost_tail_unless_it_has_built_on_it() {
 }
 
 #[test]
-fn a_pass_names_a_failure_that_no_server_has_met() {
+fn a_failure_that_no_server_has_met_is_no_pass() {
     let project = require!(with_script("exec sleep infinity", "failed_fsync"));
-    project.expect("test --runs 4", 0, "not tried: `failed_fsync`");
+    project.expect("test --runs 4", 3, "not tried: `failed_fsync`");
 }
 
 #[test]

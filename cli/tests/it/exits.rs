@@ -43,8 +43,8 @@ fn a_worker_that_exits_only_after_a_fault_does_not_pass() {
 fn a_worker_that_restarts_may_exit_with_0_only() {
     let cases = [
         ("sleep 3", 0, "PASSED"),
-        ("sleep 3; mkdir /once && exit 1; true", 0, "PASSED"),
-        ("sleep 1; rmdir /x && exit 0; mkdir /x; echo corrupt >&2; exit 1", 1, "crash loop"),
+        ("sleep 3; mkdir /once && exit 1; true", 1, "no fault has acted"),
+        ("sleep 1; rmdir /x && exit 0; mkdir /x; echo corrupt >&2; exit 1", 1, "corrupt"),
         ("sleep 3; mkdir /once || exit 0; sync; exec sleep infinity", 1, "task is in a crash loop"),
     ];
     for (script, code, text) in cases {

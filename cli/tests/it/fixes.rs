@@ -49,8 +49,8 @@ fn a_pass_says_what_it_tried() {
     }
     project
         .write("compose.yaml", &project.read("compose.yaml").replace("duration", "faults: none, duration"));
-    for command in ["replay sim-failures/1", "test --runs 2"] {
-        assert!(!project.expect(command, 0, "does not confirm").contains("longest outage"));
+    for (command, code) in [("replay sim-failures/1", 3), ("test --runs 2", 0)] {
+        assert!(!project.expect(command, code, "does not confirm").contains("longest outage"));
     }
 }
 
@@ -75,24 +75,24 @@ fn another_cause_fails_the_replay_unless_it_is_known_or_of_the_same_search() {
     fs::rename(project.path("sim-failures"), project.path("kept/shard-1")).unwrap();
     let other = ["kept/shard-1/2", "kept/shard-2/1", "kept/elsewhere"];
     // Each case has the saved line, the directory of the other cause, and the exit code.
-    for (saved, directory, code) in [(&line, 2, 0), (&released, 0, 0), (&released, 1, 0), (&released, 2, 1)] {
+    for (saved, directory, code) in [(&line, 2, 3), (&released, 0, 3), (&released, 1, 3), (&released, 2, 1)] {
         project.write("kept/shard-1/1/regression.txt", saved);
         fs::rename(project.path(other[0]), project.path(other[directory])).unwrap();
         project.expect(
             "replay kept/shard-1/1 --runs 2",
             code,
-            if code == 0 { &named } else { "a different cause" },
+            if code == 3 { &named } else { "a different cause" },
         );
         fs::rename(project.path(other[directory]), project.path(other[0])).unwrap();
     }
-    project.expect(&format!("replay {} --runs 2", shlex::try_quote(&in_file).unwrap()), 0, &named);
+    project.expect(&format!("replay {} --runs 2", shlex::try_quote(&in_file).unwrap()), 3, &named);
 
     let released = shlex::try_quote(released.trim_end()).unwrap();
     let known = format!("known: [{open} exited], duration");
     project.write("compose.yaml", &project.read("compose.yaml").replace("duration", &known));
     project.expect(
         &format!("replay {released} --runs 2"),
-        0,
+        3,
         "which `x-samestep.known` accepts, are no evidence",
     );
 }

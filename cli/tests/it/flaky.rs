@@ -37,6 +37,25 @@ fn a_dump_of_goroutines_is_shown_without_the_library_of_go() {
 }
 
 #[test]
+fn a_test_that_skips_itself_when_it_is_late_is_not_fixed() {
+    let project = require!(Project::new(""));
+    let test = |wait: &str, otherwise: &str| {
+        let check = format!("if test -s /tmp/flag; then echo 'ok 1 flag'; else {otherwise}; fi");
+        project.script("test", &format!("echo 1..1\n(echo ready >/tmp/flag) &\n{wait}\n{check}"));
+    };
+    test("sleep 0.01", "echo 'not ok 1 flag'; exit 1");
+    project.expect("flaky -- ./test", 1, "FAILED");
+    for otherwise in ["echo 'ok 1 flag # SKIP too slow'", "exit 0"] {
+        test("sleep 0.01", otherwise);
+        for options in ["", "--runs 0", "--logs"] {
+            project.expect(&format!("replay sim-failures/1 {options}"), 3, "fewer tests");
+        }
+    }
+    test("wait", "exit 1");
+    project.expect("replay sim-failures/1", 0, "PASSED");
+}
+
+#[test]
 fn a_sleep_needs_its_delay_and_a_longer_sleep_is_no_fix() {
     let project = require!(project_with(&SLEEPER.replace("WAIT", "usleep(50000)")));
     project.expect("flaky --delay 40ms --runs 48 -- ./subject", 0, "with delays of up to 40 ms in all");
@@ -50,7 +69,7 @@ fn a_sleep_needs_its_delay_and_a_longer_sleep_is_no_fix() {
         assert!(!all.contains(word), "{word:?} in {all}");
     }
     project.expect("replay sim-failures/1 --strace", 1, "as it does unobserved");
-    project.expect("replay sim-failures/1 --delay 40ms --runs 4", 0, "the saved run passes");
+    project.expect("replay sim-failures/1 --delay 40ms --runs 4", 3, "the saved run passes");
 
     compile(&project, &SLEEPER.replace("WAIT", "usleep(600000)"));
     project.expect("replay sim-failures/1", 1, "the saved cause came back");
@@ -68,10 +87,10 @@ fn a_sleep_needs_its_delay_and_a_longer_sleep_is_no_fix() {
             .unwrap()
             .to_owned()
     };
-    assert_eq!(last_line("--strict --jobs 1", 0), "PASSED");
-    assert_eq!(last_line("--runs 1", 0), "NOT CONFIRMED");
-    assert_eq!(last_line("--runs 1 --strict", 3), "NOT CONFIRMED");
-    assert_eq!(last_line("--runs 0 --strict", 0), "PASSED");
+    assert_eq!(last_line("--jobs 1", 0), "PASSED");
+    assert_eq!(last_line("--runs 1", 3), "NOT CONFIRMED");
+    assert_eq!(last_line("--runs 0", 0), "PASSED");
+    project.expect("replay sim-failures/1 --strict", 2, "remove it");
     compile(&project, &SLEEPER.replace("WAIT", "usleep(50000)"));
     assert_eq!(last_line("", 1), "FAILED");
 

@@ -176,7 +176,7 @@ fn a_saved_line_keeps_the_other_causes_of_its_search() {
         assert_same_run(&project, entry);
     }
     compile_case(&project, "bare", &["-DCASE=service", "-DFIXED"]);
-    project.expect(&format!("replay '{}' --runs 4", entries[1]), 0, "which the same search found");
+    project.expect(&format!("replay '{}' --runs 4", entries[1]), 3, "which the same search found");
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn a_fix_is_compared_with_the_saved_rate() {
     assert!(text.contains(&format!("Before your change, {failed} of {runs} such runs failed.\n")), "{text}");
     let text = project.expect(
         "replay sim-failures/1 --runs 2",
-        0,
+        3,
         "does not confirm the fix, because the runs are too few",
     );
     let longer = text.rsplit_once("samestep ").unwrap().1.lines().next().unwrap();
@@ -35,10 +35,10 @@ fn idle_clients_and_an_entry_for_the_saved_cause_confirm_nothing() {
     // Only the second restart fails now, so the saved run passes.
     project.script("main", "mkdir /first 2>/dev/null || mkdir /lock; sync; exec sleep infinity");
     project.write("compose.yaml", &compose(&["db"]).replace("swarm", "swarm, known: [File exists]"));
-    project.expect("replay sim-failures/1 --runs 256", 0, "The bug is still there");
+    project.expect("replay sim-failures/1 --runs 256", 3, "The bug is still there");
     project.script("main", IDLE);
     project.write("compose.yaml", &compose(&["db"]).replace("sleep 3", "sleep 0"));
-    project.expect("replay sim-failures/1", 0, "does not confirm the fix, because the clients now end");
+    project.expect("replay sim-failures/1", 3, "does not confirm the fix, because the clients now end");
 }
 
 #[test]
@@ -46,13 +46,13 @@ fn runs_without_the_fault_or_with_a_known_failure_confirm_nothing() {
     let (project, _) = require!(found(STALE_LOCK, &["db"]));
     project.script("main", "sleep 2; echo out of memory >&2; exit 1");
     project.write("compose.yaml", &compose(&["db"]).replace("swarm", "swarm, known: [out of memory]"));
-    project.expect("replay sim-failures/1", 0, "does not confirm the fix, because other failures");
+    project.expect("replay sim-failures/1", 3, "does not confirm the fix, because other failures");
     project.script("main", STALE_LOCK);
-    for (faults, command) in
-        [("{preset: swarm, spare: [db]}", "replay sim-failures/1"), ("none", "test --runs 1")]
+    for (faults, command, code) in
+        [("{preset: swarm, spare: [db]}", "replay sim-failures/1", 3), ("none", "test --runs 1", 0)]
     {
         project.write("compose.yaml", &compose(&["cache", "db"]).replace("swarm", faults));
-        project.expect(command, 0, "does not confirm the fix, because its faults no longer act");
+        project.expect(command, code, "does not confirm the fix, because its faults no longer act");
     }
 }
 
@@ -63,7 +63,7 @@ fn a_released_line_gets_16_runs_and_confirms_nothing() {
     let line = shlex::try_quote(report["causes"][0]["regression"].as_str().unwrap()).unwrap();
     project.expect(&format!("replay {line}"), 1, "this failure has the saved cause");
     project.write("compose.yaml", &compose(&["db1", "db2"]));
-    let text = project.expect(&format!("replay {line}"), 0, "in 16 similar runs");
+    let text = project.expect(&format!("replay {line}"), 3, "in 16 similar runs");
     assert!(text.contains("does not confirm the fix") && text.contains("samestep test -f"), "{text}");
 }
 
@@ -185,7 +185,11 @@ fn a_crash_loop_is_in_the_story_and_explains_its_client() {
   c: {command: sh -c 'sleep 20; echo no answer >&2; exit 1'}
 x-samestep: {clients: [c], faults: none}";
     let project = require!(Project::new(compose));
-    project.script("main", "mkdir /lock; sleep 5; mkdir /lock");
+    // A server that cannot reach another service may exit without any fault.
+    project.script(
+        "main",
+        "mkdir /lock && sleep 5; bash -c 'true </dev/tcp/c/80' 2>/dev/null || true; mkdir /lock",
+    );
     let text = project.expect(
         "test --runs 1 --shrink 0",
         1,

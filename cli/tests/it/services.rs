@@ -152,7 +152,7 @@ fn a_server_restarts_only_as_often_as_its_policy_allows() {
         ("deploy: {restart_policy: {condition: on-failure, max_attempts: 1}}", 1, "a exited with code 4"),
     ] {
         let project = require!(Project::new(&format!(
-            "services: {{a: {{command: sh -c 'mkdir /1 || mkdir /2 || exec sleep infinity; sleep 3; exit 4', {policy}}}, \
+            "services: {{a: {{command: bash -c 'mkdir /1 || mkdir /2 || exec sleep infinity; sleep 3; true </dev/tcp/b/80; exit 4', {policy}}}, \
              b: {{command: 'true'}}}}\nx-samestep: {{clients: [b], faults: none}}"
         )));
         project.expect("test --runs 1 --shrink 0", code, text);
@@ -184,13 +184,13 @@ x-samestep: {{clients: [c], faults: none, timeout: 50s, {settings}}}
 }
 
 #[test]
-fn an_exit_that_a_restart_hides_gets_a_warning() {
-    for code in [0, 1] {
+fn without_a_fault_a_restart_excuses_only_an_exit_with_0() {
+    for (code, text) in [(0, "a restart hid an exit: a exited with code 0"), (1, "no fault has acted")] {
         let project = require!(Project::new(&format!(
             "services: {{a: {{command: sh -c 'mkdir /once || exec sleep infinity; sleep 4; exit {code}', restart: always, \
              healthcheck: {{test: 'true', interval: 1s}}}}, b: {{command: 'true'}}}}\nx-samestep: {{clients: [b], faults: none}}"
         )));
-        project.expect("test --runs 1", 0, &format!("a restart hid an exit: a exited with code {code}"));
+        project.expect("test --runs 1 --shrink 0", code, text);
     }
 }
 
@@ -241,7 +241,7 @@ fn a_server_may_restart_until_timeout_while_another_recovers() {
             r"
 services:
   a:
-    command: sh -c 'mkdir /once && sleep 4; sleep {delay}; test -e /v/up && exec sleep infinity; echo no database >&2; exit 1'
+    command: bash -c 'mkdir /once && sleep 4; sleep {delay}; test -e /v/up && exec sleep infinity; true </dev/tcp/b/80; echo no database >&2; exit 1'
     restart: on-failure
     volumes: [v:/v]
   b: {{command: sh -c 'sleep 90; touch /v/{file}; exec sleep infinity', volumes: [v:/v]}}

@@ -64,7 +64,7 @@ fn a_length_is_left_out_if_the_clients_would_be_idle_during_its_faults() {
 /// A restart hides the first exit. All later starts fail only after 10 s.
 #[test]
 fn an_exit_gives_a_short_run_its_tail() {
-    let server = "test -e /data/exited || { sleep 3; touch /data/exited; exit 1; }
+    let server = "test -e /data/exited || { sleep 3; touch /data/exited; bash -c 'true </dev/tcp/c/80' 2>/dev/null || true; exit 1; }
         sleep 10; echo the index is corrupt >&2; exit 1";
     let project = require!(project(server, FOLLOWS, "timeout: 40s"));
     project.expect("replay 1:setup.2008.0=3", 1, "the index is corrupt");

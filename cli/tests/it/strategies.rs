@@ -83,7 +83,7 @@ fn only_a_server_without_a_fixed_address_gets_a_new_one() {
     for (keys, settings, code, text) in [
         ("", asked, 1, "a has the new address"),
         ("", "", 0, "PASSED"),
-        ("networks: {default: {ipv4_address: 10.1.0.2}}", asked, 0, "not tried: `new_address`"),
+        ("networks: {default: {ipv4_address: 10.1.0.2}}", asked, 3, "not tried: `new_address`"),
     ] {
         search(&require!(project(server, keys, settings)), "--runs 6", code, text);
     }

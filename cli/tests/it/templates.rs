@@ -82,8 +82,9 @@ fn a_restart_of_its_service_neither_hides_nor_fails_the_last_command() {
     ];
     for (server, driver, code, text) in cases {
         let service = ONE_SERVICE.replace("sleep infinity", &format!("sh -c '{server}', restart: always"));
-        let project =
-            require!(Project::new(&format!("{service}  faults: none\n  duration: 2s\n  clients: []")));
+        let project = require!(Project::new(&format!(
+            "{service}  faults: none\n  duration: 2s\n  clients: []\n  known: [a exited with code 1]"
+        )));
         project.script("t/singleton_driver_s", driver);
         project.script("t/finally_f", "sleep 9");
         project.expect("test --runs 1 --shrink 0", code, text);

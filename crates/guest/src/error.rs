@@ -95,7 +95,8 @@ pub enum RunError {
         /// The limit that the program exceeded: CPU time between two system calls.
         limit: Duration,
     },
-    /// A thread of the program panicked, and [`Program::fail_on_panic`](crate::Program::fail_on_panic) is set.
+    /// A thread of the program panicked, and the program went on or would be restarted. See
+    /// [`Program::allow_panics`](crate::Program::allow_panics).
     ///
     /// Outside of a simulator, a false check such as `assert_always!` also gives this error.
     #[error("thread {thread:?} of the program panicked at {location}: {message}")]

@@ -14,6 +14,8 @@ use std::time::Duration;
 pub struct Service {
     /// `false` for a program that a Rust test describes.
     pub is_compose: bool,
+    /// Whether it is the main program of a server. Any other program of the command has its exit code as its verdict.
+    pub is_server: bool,
     /// Entries that replace those of the root directory. Without such a directory, the root has only these.
     pub binds: Vec<(PathBuf, Bind)>,
     /// The paths of each file of the binds that has several names. Other names of the machine's files are separate files.

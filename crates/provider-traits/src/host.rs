@@ -6,6 +6,7 @@ use std::time::SystemTime;
 /// The machine on which a program starts, as a simulator describes it to samestep-guest.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub struct Host {
     /// The host name.
     pub name: String,
@@ -17,6 +18,8 @@ pub struct Host {
     pub has_chaos: bool,
     /// Whether the program is restarted if it fails, so that its error is not seen.
     pub restarts: bool,
+    /// Whether the test expects the program to panic, and restarts it then.
+    pub restarts_on_panic: bool,
     /// A function for the program's process to call once, before `main`. Each later check of a simulator, such as
     /// `assert_always!`, then calls its argument with bytes for [`apply_check`](crate::simulator::Simulator::apply_check).
     #[expect(clippy::type_complexity, reason = "an alias would be another public name")]
@@ -38,6 +41,7 @@ impl Host {
             epoch,
             has_chaos: false,
             restarts: false,
+            restarts_on_panic: false,
             forward_checks: None,
             is_container: false,
             directory_seed: 0,

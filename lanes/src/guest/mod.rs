@@ -68,7 +68,7 @@ fn run_twice(
     for _boot in 0..2 {
         let lines = Rc::new(RefCell::new(Vec::new()));
         let output = Rc::clone(&lines);
-        let program = Program::new(main).arg(context.seed().get().to_string()).io_uring().fail_on_panic();
+        let program = Program::new(main).arg(context.seed().get().to_string()).io_uring();
         let program = program.on_line(move |line| output.borrow_mut().push(line.to_owned()));
         world.block_on(|providers| program.run(providers))?;
         lines.take().iter().for_each(|line| transcript.line(line));

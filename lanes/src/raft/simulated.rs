@@ -30,7 +30,8 @@ fn simulated(
 ) -> Result<(), LaneError> {
     let runs = Runs::default();
     // A failing lane is repeated as a whole, so there is nothing to shrink or save.
-    let check = Check::new().seeds(seeds).master_seed(seed.get()).jobs(1).check_every(0);
+    // A sample has one run, which its faults can starve.
+    let check = Check::new().seeds(seeds).master_seed(seed.get()).jobs(1).check_every(0).allow_inconclusive();
     let check = check.shrink_runs_max(0).without_regressions().ignore_environment();
     let report = check.report(|test| define(test, Mistake::None, fault_secs, &runs));
     if !report.is_ok() {

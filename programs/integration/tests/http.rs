@@ -86,7 +86,7 @@ fn run(config: WorldConfig) -> (SimWorld, Outcome) {
     let limits = NetworkLimits {
         connect_timeout: Duration::from_secs(2),
         retransmission_timeout: Duration::from_secs(2),
-        keep_alive_timeout: Duration::from_secs(4),
+        window_probe_timeout: Duration::from_secs(4),
         ..NetworkLimits::default()
     };
     let world = SimWorld::with_config(config.network_limits(limits));

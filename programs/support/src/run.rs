@@ -82,7 +82,7 @@ pub(crate) fn each_twice() -> Check {
 
 /// Runs a program that must neither panic in any thread nor rely on the simulator's keep-alive.
 pub async fn run(program: Program, providers: SimProviders) -> Result<(), Box<dyn Error>> {
-    Ok(program.fail_on_panic().linux_keep_alive().run(providers).await?)
+    Ok(program.run(providers).await?)
 }
 
 pub(crate) fn search(seeds: usize) -> Check {

@@ -62,7 +62,7 @@ fn add_store<M: Model, C: Client<M> + Clone + Send>(test: &mut Test, workload: W
 }
 
 fn define<M: Model>(test: &mut Test, checker: M, add: fn(&mut Test, Workload<M>)) {
-    add(test, Workload::new(checker).pause(PAUSE).program(samestep_guest::Program::fail_on_panic));
+    add(test, Workload::new(checker).pause(PAUSE));
     test.chaos(Chaos::swarm().for_secs(10));
     add_two_crashes(test);
 }

@@ -426,15 +426,11 @@ fn dirs_have_few_modules() {
         names.fold("//! Docs.\n#![forbid(unsafe_code)]\n".to_owned(), |text, line| text + &line)
     };
     let paths: Vec<String> = (0..16).map(|number| format!("crates/wal/src/m{number}.rs")).collect();
-    let files = |first: &'static str| {
-        paths.iter().enumerate().map(move |(at, path)| (path.as_str(), if at == 0 { first } else { "" }))
-    };
+    let files = || paths.iter().map(|path| (path.as_str(), ""));
     let (full, over) = (declared(15), declared(16));
-    check(&modules(&full, &files("").take(15).collect::<Vec<_>>()), &[]);
+    check(&modules(&full, &files().take(15).collect::<Vec<_>>()), &[]);
     let expected = "crates/wal/src/lib.rs:1: this directory has 16 modules, but the limit is 15";
-    check(&modules(&over, &files("").collect::<Vec<_>>()), &[expected]);
-    // A module that only re-exports an old name does not count.
-    check(&modules(&over, &files("pub use crate::m1::*;\n").collect::<Vec<_>>()), &[]);
+    check(&modules(&over, &files().collect::<Vec<_>>()), &[expected]);
 }
 
 /// A sim whose library has 6 lines beside those of `run`, and whose command has 2. `record` begins in line 6.

@@ -123,6 +123,7 @@ impl Container {
             stop_signal: plan.stop_signal,
             memory_limit: plan.service.memory_limit,
             has_init,
+            is_server: plan.role == Role::Server,
             counts_delays: self.system.plan.delay_max.is_some(),
             domain_name: plan.service.domainname.clone(),
             ..self.service_of(&plan.user)

@@ -76,8 +76,6 @@ pub enum Outcome {
     Connected(Result<Ends, Errno>),
     /// Empty at the end of the stream. A reset after that end follows without another [`Operation::Receive`].
     Received(Result<ByteBuf, Errno>),
-    /// The simulator's own keep-alive has reset the connection. Comes in place of [`Self::Received`].
-    KeepAliveExpired,
     /// Number of bytes.
     Sent(Result<usize, Errno>),
     Datagram(Result<(SocketAddr, ByteBuf), Errno>),

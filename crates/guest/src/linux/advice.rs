@@ -8,7 +8,7 @@ pub(crate) enum Advice {
     ShareTarget,
     ProvideFile,
     FailOnUnsupported,
-    FailOnPanic,
+    AllowPanics,
     AllowRings,
 }
 
@@ -25,7 +25,10 @@ impl Advice {
             Self::AllowRings => {
                 ("call `Program::io_uring`", "give the service `security_opt: [seccomp=unconfined]`")
             }
-            Self::FailOnPanic => ("; `Program::fail_on_panic` makes this a failure", ""),
+            Self::AllowPanics => (
+                "If the program does this on purpose, call `Program::allow_panics`",
+                "If the service does this on purpose, add the cause to `x-samestep.known`",
+            ),
         };
         if is_service { for_compose } else { for_rust }
     }

@@ -297,7 +297,7 @@ fn a_panic_that_the_program_survives_is_noticed() {
         _ = thread::Builder::new().name("cashier".into()).spawn(|| panic!("no change")).unwrap().join();
     });
     require!(support());
-    let ended = run(1, itself().fail_on_panic()).0;
+    let ended = run(1, itself()).0;
     let is_it = |error: &RunError| matches!(error, RunError::Panicked { thread, message, .. } if thread == "cashier" && message == "no change");
     assert!(ended.as_ref().is_err_and(is_it), "{ended:?}");
 }

@@ -325,7 +325,7 @@ fn a_wrong_mug_is_found() {
     let (replay, report) = play(&pier, machine(), None, &soft, &mut seen).unwrap();
     assert_eq!((replay.number(), report.replay.diverged), (LAST, 1));
     assert_eq!(report.replay.first_divergence, Some(found));
-    assert!(seen.notices[0].starts_with("the state after event 30 has mug"), "{:?}", seen.notices);
+    assert!(seen.notices[0].starts_with("the state after event 30 has hash"), "{:?}", seen.notices);
 }
 
 /// The first mug after a changed event differs, and the error names the last event that agrees.
@@ -340,7 +340,7 @@ fn a_changed_event_is_found_by_the_next_mug() {
     let outcome = play(&pier, machine(), None, &PlayOptions::default(), &mut ());
     let Err(PlayError::Replay(ReplayFailure::Diverged(found))) = outcome else { panic!("{outcome:?}") };
     assert_eq!((found.number, found.last_agreeing), (22, Some(19)));
-    assert!(found.to_string().ends_with("the mugs last matched after event 19"), "{found}");
+    assert!(found.to_string().ends_with("the hashes last matched after event 19"), "{found}");
 }
 
 /// If an event crashes, the replay ends with its trace. The event is neither replaced nor skipped.

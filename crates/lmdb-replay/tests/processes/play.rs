@@ -35,7 +35,7 @@ fn exit_code_reports_how_a_replay_ended() {
     assert_eq!(last, format!("12 {:08x}", events[11].mug));
     let plan = check(&["play", "-D", "-n", "12", pier], 0, "").stdout;
     assert_eq!(String::from_utf8(plan).unwrap(), "would replay from the first event to 12\n");
-    check(&["play", "--gc-abort", "--auto-meld", "--no-demand", "--yolo", "--loom", "25", pier], 0, "");
+    check(&["play", "--gc-abort", "--auto-meld", "--loom", "25", pier], 0, "");
     check(&["play", "-n", "0", "--gc", pier], 0, "");
     check(&["play", "-n", "1", pier], 1, "the first 2 events boot the machine as one step");
     check(&["play", "-D", "-n", "1", pier], 1, "the first 2 events boot the machine as one step");

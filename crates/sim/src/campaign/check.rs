@@ -33,7 +33,8 @@ use crate::scenario::Test;
 /// Runs the test that `define` defines with 64 seeds, and panics if any run fails. To change settings, use [`Check`].
 ///
 /// A run fails if a member or task returns an error or panics, if a check does not hold, if clients do not end in time,
-/// or if the world is deadlocked. Failures are grouped by their cause, such as the source line of a panic. The first
+/// or if the world is deadlocked. A search in which no fault acts, or in which the system does no work, fails too: see
+/// [`Check::allow_inconclusive`]. Failures are grouped by their cause, such as the source line of a panic. The first
 /// run of each cause is shrunk: the test looks for the fewest random decisions that still fail with this cause. It
 /// prints the faults that remain, the last output of each member, and the command that reproduces the run. It also
 /// writes a directory with this report as text and JSON, a timeline, and the whole output of each node.
@@ -135,7 +136,7 @@ pub struct Check {
     shrink_runs_max: u32,
     shrink_time_max: Duration,
     stops_at_first_failure: bool,
-    fails_on_starvation: bool,
+    allows_inconclusive: bool,
     compare_every: u64,
     reads_environment: bool,
     uses_process: bool,
@@ -165,7 +166,7 @@ impl Check {
             shrink_runs_max: SHRINK_RUNS_MAX,
             shrink_time_max: SHRINK_TIME_MAX,
             stops_at_first_failure: false,
-            fails_on_starvation: false,
+            allows_inconclusive: false,
             compare_every: COMPARE_EVERY,
             reads_environment: true,
             uses_process: true,
@@ -235,14 +236,15 @@ impl Check {
         Self { stops_at_first_failure: true, ..self }
     }
 
-    /// Fails the test if the search is starved. By default, that is a warning.
+    /// Lets an inconclusive search pass with a warning. By default, it fails the test, as it does in `samestep test`.
     ///
-    /// After its seeds, a search makes one run without faults. It is starved if its median run did less than a tenth of
-    /// that run's work while faults acted. [Marks](crate::mark_progress) count as work. If the test has none,
-    /// the work is the requests that servers answered and their syncs. Such a search is also starved if servers were up
-    /// for less than a quarter of the time, or answered no client that connected.
-    pub fn fail_on_starvation(self) -> Self {
-        Self { fails_on_starvation: true, ..self }
+    /// A search is inconclusive if the test asks for faults and none takes effect in any run, or if it is starved. After its
+    /// seeds, a search makes one run without faults. It is starved if its median run did less than a tenth of that run's
+    /// work while faults acted. [Marks](crate::mark_progress) count as work. If the test has none, the work is the requests
+    /// that servers answered and their syncs. Such a search is also starved if servers were up for less than a quarter of
+    /// the time, or if clients waited for them in vain.
+    pub fn allow_inconclusive(self) -> Self {
+        Self { allows_inconclusive: true, ..self }
     }
 
     /// Runs one in `seeds` seeds twice, and compares the two runs, to check that the seed alone decides a run. Default:
@@ -273,8 +275,8 @@ impl Check {
     ///
     /// # Panics
     ///
-    /// If a run fails, if an environment variable has an invalid value, or if the regression file cannot be read. With
-    /// [`Self::fail_on_starvation`], also if the search is starved.
+    /// If a run fails, if an environment variable has an invalid value, or if the regression file cannot be read. Also
+    /// if the search is [inconclusive](Self::allow_inconclusive).
     pub fn run(&self, define: impl Fn(&mut Test) + Send + Sync) {
         let (test, scenario) = (TestName::current(), test_scenario(&define));
         let ProcessRole::Own(process) = enter_check(&test, &scenario) else { return };
@@ -288,15 +290,12 @@ impl Check {
         publish_checks(&report.checks);
         let name = test.test.clone().unwrap_or_else(|| "check".to_owned());
         let directory = environment.failure_directory(&test);
-        assert!(
-            report.has_passed(),
-            "{}",
-            failure_text(&name, &test, &scenario, &report, directory.as_ref())
-        );
+        let explain = || failure_text(&name, &test, &scenario, &report, directory.as_ref());
+        assert!(report.failed.is_empty(), "{}", explain());
+        assert!(!self.is_inconclusive(&report), "{}{ALLOW_INCONCLUSIVE}", explain());
         let notes = unused_faults_text(&report) + &lines(notes(&report)) + &verdict_text(&report);
         let (work, reach) = (lines(report.work.note()), lines(reach(&report, "SIM_SEEDS")));
         let output = format!("{name}: {} seeds passed\n{}{work}{reach}", report.runs, notes.trim_start());
-        assert!(!self.is_starved(&report), "{output}`Check::fail_on_starvation` makes this a failure");
         if notes.is_empty() && !report.reach.is_growing() && environment.time_limit.is_none() {
             eprint!("{output}");
         } else {
@@ -314,7 +313,11 @@ impl Check {
     pub fn report(&self, define: impl Fn(&mut Test) + Send + Sync) -> CheckReport {
         let (test, scenario) = (TestName::current(), test_scenario(&define));
         let ProcessRole::Own(process) = enter_check(&test, &scenario) else {
-            return CheckReport { report: CampaignReport::default(), is_starved: false, text: String::new() };
+            return CheckReport {
+                report: CampaignReport::default(),
+                is_inconclusive: false,
+                text: String::new(),
+            };
         };
         let process = process.filter(|_| self.uses_process);
         let environment = self.environment();
@@ -325,13 +328,14 @@ impl Check {
         publish_checks(&report.checks);
         let directory = environment.output.as_ref().and_then(|_| environment.failure_directory(&test));
         let output = failure_text("check", &test, &scenario, &report, directory.as_ref());
-        let is_starved = self.is_starved(&report);
-        CheckReport { report, is_starved, text: output }
+        let is_inconclusive = environment.one_run().is_none() && self.is_inconclusive(&report);
+        let advice = if is_inconclusive { ALLOW_INCONCLUSIVE } else { "" };
+        CheckReport { report, is_inconclusive, text: output + advice }
     }
 
-    /// Whether the search must fail, because it is starved.
-    fn is_starved(&self, report: &CampaignReport) -> bool {
-        self.fails_on_starvation && report.work.starvation().is_some()
+    /// Whether the search must fail, although no run has failed.
+    fn is_inconclusive(&self, report: &CampaignReport) -> bool {
+        !self.allows_inconclusive && report.doubt().is_some()
     }
 
     fn environment(&self) -> Environment {
@@ -386,16 +390,15 @@ impl Default for Check {
 #[derive(Debug)]
 pub struct CheckReport {
     report: CampaignReport,
-    /// Whether the search is starved, and must fail for that.
-    is_starved: bool,
+    /// Whether the search is inconclusive, and must fail for that.
+    is_inconclusive: bool,
     text: String,
 }
 
 impl CheckReport {
-    /// Whether all runs passed. With [`Check::fail_on_starvation`], they must also have done enough work. The search of a
-    /// Compose file must also not be inconclusive.
+    /// Whether all runs passed, and the search is not [inconclusive](Check::allow_inconclusive).
     pub fn is_ok(&self) -> bool {
-        self.report.has_passed() && !self.is_starved
+        self.report.failed.is_empty() && !self.is_inconclusive
     }
 
     /// Number of runs that were made.
@@ -591,6 +594,7 @@ fn write_timeline(path: &Path, timeline: &Timeline) -> String {
 
 pub(crate) const SHRINK_RUNS_MAX: u32 = 6_000;
 pub(crate) const COMPARE_EVERY: u64 = 16;
+const ALLOW_INCONCLUSIVE: &str = "If that is intended, call `Check::allow_inconclusive`\n";
 const EVENTS_SHOWN_MAX: usize = 20;
 
 #[cfg(test)]

@@ -40,6 +40,8 @@ pub(crate) struct SearchPolicy {
 pub(crate) struct TestPolicy {
     /// Whether the run without faults is a whole one, which can fail. If not, it only measures the work.
     pub(crate) judges_baseline: bool,
+    /// Whether the test has faults without asking for them. Only its servers must then meet one.
+    pub(crate) has_default_faults: bool,
     /// Whether a saved failure that passes gets similar runs.
     pub(crate) has_similar_runs: bool,
     /// Their least number, if it is not the usual one. A replay then makes many more if the rate of the failure needs them.
@@ -54,7 +56,12 @@ pub(crate) struct TestPolicy {
 
 impl TestPolicy {
     pub(crate) fn of(kind: TestKind) -> Self {
-        let supervised = Self { judges_baseline: true, has_similar_runs: true, ..Self::default() };
+        let supervised = Self {
+            judges_baseline: true,
+            has_default_faults: true,
+            has_similar_runs: true,
+            ..Self::default()
+        };
         match kind {
             TestKind::Rust => Self::default(),
             TestKind::Services => Self { tolerates_other_causes: true, ..supervised },

@@ -1,4 +1,4 @@
-//! The verdict of a search of a Compose file. The command and a Rust test both use it.
+//! The verdict of a search. The command and a Rust test both use it.
 
 use std::fmt;
 
@@ -61,13 +61,16 @@ impl fmt::Display for KnownCause {
 }
 
 impl CampaignReport {
-    /// The reason why a search without a failure is no pass. Only that of a Compose file can have one.
+    /// The reason why a search without a failure is no pass.
     pub(crate) fn doubt(&self) -> Option<Doubt> {
-        self.whole_evidence().filter(|_| self.failed.is_empty())?.doubt(self.work.starvation().is_some())
-    }
-
-    pub(crate) fn has_passed(&self) -> bool {
-        self.failed.is_empty() && self.doubt().is_none()
+        if !self.failed.is_empty() {
+            return None;
+        }
+        let runs_with = |effect| self.tally.faults.values().filter_map(|it| it.get(&effect)).max().copied();
+        (self.whole_evidence().and_then(|evidence| evidence.doubt()))
+            .or_else(|| self.work.starvation().map(|_| Doubt::Starved))
+            .or_else(|| Doubt::of_requested_faults(runs_with))
+            .or_else(|| self.work.lacks_faults().then_some(Doubt::NoFault))
     }
 
     pub(crate) fn whole_evidence(&self) -> Option<Evidence> {

@@ -19,6 +19,9 @@ pub(crate) struct Work {
     pub(crate) connects: u64,
     /// The first such name.
     pub(crate) unknown_name: Option<String>,
+    /// Whether a client has established a connection, and whether one has waited for data. One-way protocols have no answers.
+    pub(crate) has_connected: bool,
+    pub(crate) has_awaited_answer: bool,
     /// Number of times that a server sent data to a client that had connected or sent since its last answer.
     pub(crate) answers: u64,
     /// Number of syncs of files and directories on servers.
@@ -82,6 +85,8 @@ struct Server {
     confirmed_at: Option<SimTime>,
     /// Number of attempts of other members to connect to it.
     connects: u64,
+    /// The last time at which another node refused its connection, or had no address.
+    missed_peer_at: Option<SimTime>,
     /// Number of messages to and from servers of its kind.
     peer_messages: u64,
 }
@@ -240,9 +245,36 @@ impl Progress {
         }
     }
 
+    /// Handles an attempt of `from` to connect to another node on which nothing listens.
+    pub(crate) fn miss_peer(&mut self, from: NodeId, now: SimTime) {
+        if let Some(server) = server_mut(&mut self.members, from) {
+            server.missed_peer_at = Some(now);
+        }
+    }
+
+    /// Whether the server on `node` has just found that another one is not up.
+    pub(crate) fn has_missed_peer(&self, node: NodeId, now: SimTime) -> bool {
+        let Some(Member::Server(server)) = self.members.get(node.0 as usize) else { return false };
+        server.missed_peer_at.is_some_and(|at| elapsed(at, now) <= MISSED_PEER_TIME)
+    }
+
+    pub(crate) fn connected(&mut self, node: NodeId) {
+        self.work.has_connected |= self.is_client(node);
+    }
+
+    /// Handles a read on a connection of `node` that has no data yet.
+    #[inline]
+    pub(crate) fn wait_for_data(&mut self, node: NodeId) {
+        self.work.has_awaited_answer = self.work.has_awaited_answer || self.is_client(node);
+    }
+
+    fn is_client(&self, node: NodeId) -> bool {
+        matches!(self.members.get(node.0 as usize), Some(Member::Client { .. }))
+    }
+
     /// Handles an attempt to reach an unused address, or a `name` that no member has.
     pub(crate) fn connect_to_unknown(&mut self, from: NodeId, name: Option<&str>) {
-        if matches!(self.members.get(from.0 as usize), Some(Member::Client { .. })) {
+        if self.is_client(from) {
             self.work.connects += 1;
             if self.work.unknown_name.is_none() {
                 self.work.unknown_name = name.map(str::to_owned);
@@ -343,5 +375,7 @@ fn elapsed(since: SimTime, now: SimTime) -> Duration {
 
 /// Without other signs, a server that stays up for this time has completed its first start.
 const FIRST_START_MAX: Duration = Duration::from_secs(1);
+/// The time in which a server that gives up on a peer exits.
+const MISSED_PEER_TIME: Duration = Duration::from_secs(2);
 /// Maximum number of names of marks, in a run and in a search.
 pub(crate) const MARKS_MAX: usize = 16;

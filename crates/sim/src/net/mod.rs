@@ -61,8 +61,8 @@ pub(crate) enum NetDue {
     Retransmit(EndId),
     /// The data of a flow was not acknowledged before the retransmission timeout.
     RetransmissionTimeout(EndId),
-    /// An end heard nothing from its peer before the keep-alive timeout.
-    KeepAlive(EndId),
+    /// An end heard nothing from its peer for as long as it probes a full window, or gets a reset.
+    SilentPeer(EndId),
     /// The peer of an end was unreachable for the keep-alive timeout that the program set.
     ProbesFailed(EndId),
     /// An attempt to connect was not answered before its timeout.
@@ -75,7 +75,7 @@ pub(crate) enum NetDue {
     Call(CallId),
     /// A datagram is due.
     Datagram(SlotId),
-    /// A link was closed for the whole keep-alive timeout, so its idle connections fail.
+    /// A link was closed for as long as a full window is probed, so the connections with such a window fail.
     Silence(LinkId),
     /// A partition with a duration ends.
     Heal(PartitionId),
@@ -152,7 +152,7 @@ impl Network {
             NetDue::Arrive(flow) => self.arrive(kernel, flow),
             NetDue::Retransmit(flow) => self.retransmission_due(kernel, flow),
             NetDue::RetransmissionTimeout(flow) => self.retransmission_timeout(kernel, flow),
-            NetDue::KeepAlive(end) => self.keep_alive_failed(kernel, end),
+            NetDue::SilentPeer(end) => self.handle_silence(kernel, end),
             NetDue::ProbesFailed(end) => self.probes_failed(kernel, end),
             NetDue::ConnectTimeout(end) => self.connect_timed_out(kernel, end),
             NetDue::Window(flow) => self.window_opened(kernel, flow),

@@ -195,7 +195,7 @@ impl Network {
     ) -> PartitionId {
         self.is_undisturbed = false;
         for link in &links {
-            let silence = self.settings.limits.keep_alive;
+            let silence = self.settings.limits.window_probe;
             let link = self.link_mut(*link);
             link.partitions += 1;
             if link.silence.is_none() {
@@ -279,7 +279,7 @@ impl Network {
         self.link(link_between(from, to)).is_closed()
     }
 
-    /// Fails the connections over a link that was closed for the whole keep-alive timeout.
+    /// Fails the connections with a full window, over a link that was closed for as long as that window is probed.
     pub(super) fn link_is_silent<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, link: LinkId) {
         self.link_mut(link).silence = None;
         if !self.link(link).is_closed() {
@@ -298,9 +298,9 @@ impl Network {
                         continue;
                     }
                     kernel.fault(FaultFamily::Partition, Some(node), || {
-                        format!("connection {number} was reset by its keep-alive timeout")
+                        format!("connection {number} timed out on a full window")
                     });
-                    self.keep_alive_failed(kernel, end);
+                    self.handle_silence(kernel, end);
                 }
             }
         }

@@ -17,6 +17,7 @@ pub(super) fn connecting<E>(kernel: &mut Kernel<E>, connection: u64, to: Option<
 
 /// `connection` is established, as seen by its end at `node`.
 pub(super) fn connected<E>(kernel: &mut Kernel<E>, node: NodeId, connection: u64) {
+    kernel.progress.connected(node);
     kernel.record_on(Some(node), [CONNECTED, connection, 0, 0], || Traced::Connected { connection });
 }
 

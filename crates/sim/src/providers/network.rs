@@ -299,10 +299,6 @@ impl TcpStream for SimTcpStream {
         enter(self.end.world, |core| core.network.set_user_timeout(&mut core.kernel, self.end.id, timeout));
     }
 
-    fn has_keep_alive_expired(&self) -> bool {
-        enter(self.end.world, |core| core.network.has_keep_alive_expired(self.end.id))
-    }
-
     fn poll_failure(&self, cx: &mut Context<'_>) -> Poll<io::ErrorKind> {
         enter_with_waker(self.end.world, cx, |WorldState { network, kernel, .. }, waker| {
             network.poll_failure(kernel, self.end.id, waker.take())

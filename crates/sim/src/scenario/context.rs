@@ -240,7 +240,7 @@ impl SimContext {
     /// A signal that is set when this member should end, because it is shut down or the run ends.
     ///
     /// If a server has called this method, the end of the run waits for its shutdown: see
-    /// [`Node::fail_on_shutdown_error`](crate::Node::fail_on_shutdown_error).
+    /// [`Node::allow_shutdown_errors`](crate::Node::allow_shutdown_errors).
     pub fn shutdown(&self) -> &Shutdown {
         self.inner.has_read_shutdown.set(true);
         &self.inner.shutdown

@@ -149,6 +149,8 @@ fn checks_of_another_process_count_in_the_run() {
     let checks = errors_of_child(|| {
         let world = samestep_sim::SimWorld::new();
         let node = world.add_node("program", [10, 0, 0, 1].into());
+        // The first providers install the handle.
+        let _providers = world.providers(node);
         let mut start = world.spawn(Some(node), "start", async { crate::simulator().start_program() });
         let forward_checks = world.block_on(&mut start).unwrap().unwrap().forward_checks.unwrap();
         drop(world);
@@ -182,5 +184,9 @@ fn a_saved_run_is_never_skipped_silently() {
     };
     let error = report("11\n=======\n13\n").unwrap_err().downcast::<String>().unwrap();
     assert!(error.contains("saved.txt: line 2 "), "{error}");
-    assert!(report("11@ab\n").unwrap().contains("seed 11 was saved with another test configuration"));
+    assert!(
+        report("11@20250101008000ab\n")
+            .unwrap()
+            .contains("seed 11 was saved with another test configuration")
+    );
 }

@@ -14,7 +14,8 @@ use samestep_sim::{
 const MS: Duration = Duration::from_millis(1);
 
 fn check(seeds: usize, define: impl Fn(&mut Test) + Send + Sync) -> CheckReport {
-    let check = Check::new().seeds(seeds).without_regressions().ignore_environment();
+    // A partition takes no effect between members that send nothing.
+    let check = Check::new().seeds(seeds).without_regressions().ignore_environment().allow_inconclusive();
     let report = check.report(define);
     assert!(report.is_ok(), "{}", report.text());
     report

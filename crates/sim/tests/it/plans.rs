@@ -12,9 +12,10 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// A test with one server. Its client connects after half a minute.
 fn report(define: impl Fn(&mut Test) + Send + Sync) -> CheckReport {
+    // Some plans only observe, and the server sees a request to shut down only after its next connection.
     let check = Check::new().seeds(4).check_every(0).without_regressions().ignore_environment();
-    check.report(|test| {
-        let _server = test.node("server", 1, serve);
+    check.allow_inconclusive().report(|test| {
+        let _server = test.node("server", 1, serve).allow_shutdown_errors();
         test.client("client", |context| async move {
             context.sleep(30 * SECOND).await;
             context.connect("server:80").await?;

@@ -4,9 +4,11 @@ use std::error::Error;
 use std::future::pending;
 use std::time::Duration;
 
-use samestep_provider_traits::{File, OpenOptions, StorageProvider, TaskProvider, TimeProvider};
+use samestep_provider_traits::{
+    File, OpenOptions, StorageProvider, TaskProvider, TcpListener, TcpStream, TimeProvider,
+};
 use samestep_sim::{
-    Chaos, Check, CheckReport, Down, FaultContext, FaultFamily, SimContext, Test, assert_always,
+    Attrition, Chaos, Check, CheckReport, Down, FaultContext, FaultFamily, SimContext, Test, assert_always,
 };
 
 type Outcome = Result<(), Box<dyn Error>>;
@@ -80,17 +82,6 @@ fn a_restart_keeps_unsynced_data_and_is_no_fault() {
     let report = search().report(fails_once);
     assert_quiet(&report);
     assert_eq!(report.acted(FaultFamily::Crash), 0);
-}
-
-#[test]
-fn a_restart_is_a_power_cut_in_lines_of_earlier_releases() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("saved.txt");
-    let lines: Vec<String> = (0..16).map(|seed| format!("{seed}@7c36594c309a8879")).collect();
-    std::fs::write(&path, lines.join("\n")).unwrap();
-    let report = search().seeds(0).regressions(&path).report(fails_once);
-    assert_report(&report, false, &["the file is lost"]);
-    assert_eq!(report.acted(FaultFamily::Crash), 16);
 }
 
 #[test]
@@ -183,22 +174,76 @@ fn a_bad_or_undeliverable_signal_panics() {
 }
 
 #[test]
-fn a_server_that_fails_at_every_boot_is_a_warning_or_on_request_a_failure() {
+fn a_server_that_fails_at_every_boot_fails_the_test() {
     // Seconds of the test, of each boot, and until a restart.
-    for (seconds, lifetime, delay) in [(30, 0, 1), (1, 0, 20), (1, 0, 3_600), (30, 20, 1)] {
-        for is_strict in [false, true] {
-            let report = run_for(seconds, |test| {
-                let server = test.node("server", 1, move |node| async move {
-                    node.sleep(SECOND * lifetime).await;
-                    panic!("bad setting")
-                });
-                let server = server.restarts_on_panic(SECOND * delay);
-                if is_strict {
-                    let _server = server.fail_on_crash_loop();
-                }
+    for (seconds, lifetime, delay) in [(30, 0, 1), (1, 0, 1), (1, 0, 20), (1, 0, 3_600), (30, 20, 1)] {
+        let report = run_for(seconds, |test| {
+            let server = test.node("server", 1, move |node| async move {
+                node.sleep(SECOND * lifetime).await;
+                panic!("bad setting")
             });
-            assert_report(&report, !is_strict, &["server is in a crash loop", "boots failed", "bad setting"]);
-        }
+            let _server = server.restarts_on_panic(SECOND * delay);
+        });
+        assert_report(&report, false, &["server is in a crash loop", "boots failed", "bad setting"]);
+    }
+}
+
+#[test]
+fn a_server_may_fail_until_the_system_has_started() {
+    // Seconds until the server works, of the setup, and of the test.
+    for (start, setup, seconds) in [(5, 0, 1), (5, 0, 30), (14, 0, 30), (40, 41, 1)] {
+        assert_quiet(&run_for(seconds, |test| {
+            let server = test.node("server", 1, move |node| async move {
+                if node.time().now() < SECOND * start { Err("no database".into()) } else { pending().await }
+            });
+            let _server = server.restarts(SECOND / 10);
+            test.setup("setup", move |node| async move {
+                node.sleep(SECOND * setup).await;
+                Ok(())
+            });
+        }));
+    }
+}
+
+#[test]
+fn a_search_without_any_fault_fails_unless_the_test_allows_that() {
+    let requests: [fn(&mut Test); 4] = [
+        |test| test.chaos(Chaos::datacenter()),
+        |test| test.chaos(Chaos::none().attrition(Attrition::default())),
+        |test| after_a_second(test, |faults| faults.kill_process("server")),
+        |test| test.inject("idle", |_| async { Ok(()) }),
+    ];
+    for request in requests {
+        let define = |test: &mut Test| {
+            let _server = test.node("server", 1, |_| pending());
+            add_sleeper(test, 0);
+            request(test);
+        };
+        assert_report(&search().report(define), false, &["none took effect", "`Check::allow_inconclusive`"]);
+        assert!(std::panic::catch_unwind(|| search().run(define)).is_err());
+        assert_report(&search().allow_inconclusive().report(define), true, &["no fault took effect"]);
+    }
+}
+
+#[test]
+fn a_search_without_any_answer_fails_unless_no_client_waits_for_one() {
+    for (port, waits, is_ok) in [(80, false, true), (80, true, false), (81, false, false)] {
+        let report = search().report(|test| {
+            let _server = test.node("server", 1, move |node| async move {
+                let listener = node.listen(port).await?;
+                let _stream = listener.accept().await?;
+                pending().await
+            });
+            test.client("user", move |node| async move {
+                node.sleep(SECOND).await;
+                if let Ok(stream) = node.connect("server:80").await {
+                    stream.write_all("order").await.0?;
+                    assert!(!waits || node.time().timeout(SECOND, stream.read(vec![0])).await.is_err());
+                }
+                Ok(())
+            });
+        });
+        assert_report(&report, is_ok, if is_ok { &[] } else { &["no server answered"] });
     }
 }
 
@@ -218,9 +263,9 @@ fn broken_by_a_crash(recovers_at: Duration) -> CheckReport {
 }
 
 #[test]
-fn only_a_server_that_does_not_recover_after_healing_gets_a_warning() {
+fn only_a_server_that_does_not_recover_after_healing_fails() {
     assert_quiet(&broken_by_a_crash(8 * SECOND));
-    assert_report(&broken_by_a_crash(Duration::MAX), true, &["server is in a crash loop", "bad log"]);
+    assert_report(&broken_by_a_crash(Duration::MAX), false, &["server is in a crash loop", "bad log"]);
 }
 
 #[test]
@@ -235,7 +280,7 @@ fn the_outage_of_a_peer_explains_failures() {
             }
             pending().await
         });
-        let _server = server.restarts(SECOND / 10).fail_on_crash_loop();
+        let _server = server.restarts(SECOND / 10);
         after_a_second(test, |faults| faults.kill_process("database"));
     }));
 }
@@ -251,8 +296,8 @@ fn shutdown(work: Duration, is_strict: bool, end: fn(&SimContext) -> Outcome) ->
             }
             end(&node)
         });
-        if is_strict {
-            let _server = server.fail_on_shutdown_error();
+        if !is_strict {
+            let _server = server.allow_shutdown_errors();
         }
         let state = test.state();
         test.always("open", move |_| state.get::<bool>("closed").is_none());
@@ -260,7 +305,7 @@ fn shutdown(work: Duration, is_strict: bool, end: fn(&SimContext) -> Outcome) ->
 }
 
 #[test]
-fn a_failed_shutdown_is_a_warning_or_on_request_a_failure() {
+fn a_failed_shutdown_is_a_failure_or_on_request_a_warning() {
     let failed = "server failed in its shutdown";
     for is_strict in [false, true] {
         assert_quiet(&shutdown(4 * SECOND, is_strict, |_| Ok(())));

@@ -193,6 +193,29 @@ impl TcpStream for TokioTcpStream {
         Ok(())
     }
 
+    /// Sends the first probe after half of `timeout`, and gives up after three. The kernel counts whole seconds, so the
+    /// shortest timeout is 4 s.
+    fn set_keep_alive(&self, timeout: Option<Duration>) {
+        // Linux refuses longer times.
+        let seconds = |time: Duration| Duration::from_secs(time.as_secs().clamp(1, i16::MAX as u64));
+        // These calls fail only if the socket is closed.
+        let _ = self.socket.with(|socket| {
+            if let Some(timeout) = timeout {
+                sockopt::set_tcp_keepidle(socket, seconds(timeout / 2))?;
+                sockopt::set_tcp_keepintvl(socket, seconds(timeout / 6))?;
+                sockopt::set_tcp_keepcnt(socket, 3)?;
+            }
+            Ok(sockopt::set_socket_keepalive(socket, timeout.is_some())?)
+        });
+    }
+
+    /// The kernel counts milliseconds, from 1 to 24 days. Only Linux has the option.
+    #[cfg(target_os = "linux")]
+    fn set_user_timeout(&self, timeout: Duration) {
+        let millis = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX).max(1);
+        let _ = self.socket.with(|socket| Ok(sockopt::set_tcp_user_timeout(socket, millis.unsigned_abs())?));
+    }
+
     fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket.with(net::TcpStream::local_addr)
     }
@@ -243,3 +266,29 @@ fn shut(stream: &net::TcpStream, how: Shutdown) -> io::Result<()> {
 
 /// The usual size of a socket's receive buffer.
 const READ_BYTES_MAX: usize = 64 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, TcpStream, TokioTcpStream, net, sockopt};
+
+    #[test]
+    fn the_kernel_gets_the_keep_alive_of_a_stream() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+        runtime.block_on(async {
+            let listener = net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let stream =
+                TokioTcpStream::new(net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
+            let idle_time = || {
+                stream
+                    .socket
+                    .with(|it| Ok(sockopt::socket_keepalive(it)?.then_some(sockopt::tcp_keepidle(it)?)))
+                    .unwrap()
+            };
+            assert_eq!(idle_time(), None);
+            stream.set_keep_alive(Some(Duration::from_secs(60)));
+            assert_eq!(idle_time(), Some(Duration::from_secs(30)));
+            stream.set_keep_alive(None);
+            assert_eq!(idle_time(), None);
+        });
+    }
+}

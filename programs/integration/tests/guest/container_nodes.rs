@@ -265,14 +265,13 @@ fn a_first_process_without_a_handler_is_killed_after_its_grace_time() {
     require!(support());
     let report = search(1).report(|test| {
         test.container_nodes();
-        let server = test.node("shop", 1, |node| async move {
+        let _server = test.node("shop", 1, |node| async move {
             let stop = node.shutdown().requested();
             let program = Program::executable("sleep").arg("infinity").stop_when(stop);
             program.grace(Duration::from_secs(3)).run(node.providers()).await?;
             assert_eq!(node.time().now().as_secs(), 1 + 3);
             Ok(())
         });
-        let _server = server.fail_on_shutdown_error();
         crate::customer(test, || sleep_secs(1));
     });
     assert_report(&report, true, &[]);

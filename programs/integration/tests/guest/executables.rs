@@ -57,10 +57,10 @@ fn root_can_become_nobody() {
 }
 
 #[test]
-fn the_crash_of_a_child_is_a_warning() {
+fn the_crash_of_a_child_fails_the_run() {
     require!(support());
     let report = search(1).report(|test| client(test, || shell("sh -c 'kill -SEGV $$'; true")));
-    assert!(report.is_ok() && report.text().contains("crashed with signal 11"), "{}", report.text());
+    assert!(!report.is_ok() && report.text().contains("crashed with signal 11"), "{}", report.text());
 }
 
 #[test]

@@ -24,8 +24,14 @@ fn support() -> Result<(), Missing> {
     samestep_guest::check_support().map_err(|error| Capability::Guest.missing(error))
 }
 
+/// Many of these programs only probe a port or a name, so no server answers.
 fn search(seeds: usize) -> Check {
-    Check::new().seeds(seeds).without_regressions().ignore_environment().shrink_runs_max(10)
+    Check::new()
+        .seeds(seeds)
+        .allow_inconclusive()
+        .without_regressions()
+        .ignore_environment()
+        .shrink_runs_max(10)
 }
 
 /// Adds the node `shop`. `program` gets the number of the boot.

@@ -48,7 +48,7 @@ fn a_program_that_a_signal_ends_is_down_until_healing() {
     assert_quiet(&signalled("trap 'exit 0' TERM; sleep 1000 & wait", 15, 1));
     assert_quiet(&signalled("trap 'exit 143' TERM; sleep 1000 & wait", 15, 1));
     assert_quiet(&signalled("trap 'sleep 4; exit 0' TERM; sleep 1000 & wait", 15, 1));
-    assert_report(&signalled("trap 'exit 3' TERM; sleep 1000 & wait", 15, 1), true, &["shutdown", "code 3"]);
+    assert_report(&signalled("trap 'exit 3' TERM; sleep 1000 & wait", 15, 1), false, &["shutdown", "code 3"]);
 }
 
 #[test]
@@ -87,9 +87,9 @@ fn the_end_of_a_run_waits_for_the_grace_period_of_a_program() {
     const SLOW: &str = "trap 'sleep 30; exit 0' TERM; sleep 1000 & wait";
     require!(support());
     assert_quiet(&stopped(|| shell(SLOW).grace(Duration::from_secs(40))));
-    assert_report(&stopped(|| shell(SLOW)), true, &["shop failed in its shutdown", "10s after SIGTERM"]);
+    assert_report(&stopped(|| shell(SLOW)), false, &["shop failed in its shutdown", "10s after SIGTERM"]);
     let failed = stopped(|| shell("trap 'sleep 1; echo no flush >&2; exit 3' TERM; sleep 1000 & wait"));
-    assert_report(&failed, true, &["shop failed in its shutdown", "no flush"]);
+    assert_report(&failed, false, &["shop failed in its shutdown", "no flush"]);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! A broken program never passes in silence.
 
 use std::fs::File;
+use std::future::pending;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::FileExt;
@@ -14,6 +15,8 @@ use samestep_sim::{Chaos, CheckReport, assert_always};
 use samestep_test_support::require;
 
 use crate::{customer, cut_power, search, shop, sleep_secs, support};
+
+const SECOND: Duration = Duration::from_secs(1);
 
 #[track_caller]
 pub(crate) fn assert_report(report: &CheckReport, is_ok: bool, parts: &[&str]) {
@@ -73,15 +76,43 @@ fn lose_a_thread() {
 }
 
 #[test]
-fn a_survived_panic_is_a_warning_or_on_request_a_failure() {
+fn a_hidden_panic_or_crash_fails_unless_the_test_allows_it() {
+    fn catch_and_exit() {
+        std::panic::catch_unwind(|| panic!("no pears")).unwrap_err();
+    }
     require!(support());
-    let parts = ["no pears", "verdicts.rs:"];
-    assert_report(&restarted(|| Program::new(lose_a_thread)), true, &parts);
-    assert_report(&restarted(|| Program::new(lose_a_thread).fail_on_panic()), false, &parts);
+    let cases: [(fn() -> Program, &str); 6] = [
+        (|| Program::new(lose_a_thread), "no pears"),
+        (|| Program::new(|| -> () { panic!("no pears") }), "no pears"),
+        (|| Program::new(catch_and_exit), "no pears"),
+        (|| Program::new(|| -> () { process::abort() }), "signal 6"),
+        (|| Program::executable("/bin/sh").args(["-c", "sh -c 'kill -SEGV $$'; sleep 60"]), "signal 11"),
+        (|| Program::executable("/bin/sh").args(["-c", "sh -c 'kill -ABRT $$'; sleep 60"]), "signal 6"),
+    ];
+    for (program, text) in cases {
+        for (allows, restarts_on_panic) in [(false, false), (true, false), (false, true)] {
+            let report = search(1).report(|test| {
+                // Only the first boot fails, so the server is in no crash loop.
+                let shop = test.node("shop", 1, move |node| async move {
+                    let program = if allows { program().allow_panics() } else { program() };
+                    if node.boot() == 0 { Ok(program.run(node.providers()).await?) } else { pending().await }
+                });
+                let _shop =
+                    if restarts_on_panic { shop.restarts_on_panic(SECOND) } else { shop.restarts(SECOND) };
+                customer(test, || sleep_secs(2));
+            });
+            let is_ok = allows || restarts_on_panic;
+            assert_report(
+                &report,
+                is_ok,
+                &[text, if is_ok { "warning:" } else { "`Program::allow_panics`" }],
+            );
+        }
+    }
 }
 
 #[test]
-fn a_panic_of_main_is_a_warning_only_if_the_program_does_not_exit_with_it() {
+fn a_panic_of_main_fails_whether_or_not_the_program_exits_with_it() {
     fn panic_in_scope() {
         thread::scope(|scope| {
             scope.spawn(|| sleep_secs(1));
@@ -102,7 +133,7 @@ fn a_panic_of_main_is_a_warning_only_if_the_program_does_not_exit_with_it() {
     let failed = report(|_| Program::new(panic_in_scope));
     assert_report(&failed, false, &["no pears"]);
     assert!(!failed.text().contains("warning:"), "{}", failed.text());
-    assert_report(&report(|_| Program::new(catch_and_serve)), true, &["warning:", "no pears"]);
+    assert_report(&report(|_| Program::new(catch_and_serve)), false, &["allow_panics", "no pears"]);
 }
 
 #[test]
@@ -156,7 +187,7 @@ fn read_with_keep_alive() -> io::Result<()> {
 }
 
 #[test]
-fn a_read_that_would_hang_on_linux_is_a_warning_or_on_request_a_hang() {
+fn a_read_that_would_hang_on_linux_hangs() {
     require!(support());
     let report = |reader: fn() -> Program| {
         search(8).report(|test| {
@@ -165,14 +196,8 @@ fn a_read_that_would_hang_on_linux_is_a_warning_or_on_request_a_hang() {
             cut_power(test);
         })
     };
-    assert_report(&report(|| Program::new(read_without_a_limit)), true, &["keep-alive", "verdicts.rs:"]);
-    assert_report(&report(|| Program::new(read_without_a_limit).linux_keep_alive()), false, &["waits in"]);
-    for reader in
-        [|| Program::new(read_with_keep_alive), || Program::new(read_with_keep_alive).linux_keep_alive()]
-    {
-        let report = report(reader);
-        assert!(report.is_ok() && !report.text().contains("keep-alive"), "{}", report.text());
-    }
+    assert_report(&report(|| Program::new(read_without_a_limit)), false, &["waits in"]);
+    assert_report(&report(|| Program::new(read_with_keep_alive)), true, &[]);
 }
 
 #[test]
@@ -200,10 +225,10 @@ fn a_restart_hides_no_panic_crash_or_deadlock() {
     require!(support());
     assert_report(
         &restarted(|| Program::new::<()>(|| panic!("no pears"))),
-        true,
+        false,
         &["no pears", "verdicts.rs:"],
     );
-    assert_report(&restarted(|| Program::new::<()>(|| process::abort())), true, &["a restart hid"]);
+    assert_report(&restarted(|| Program::new::<()>(|| process::abort())), false, &["signal 6"]);
     assert_report(&restarted(|| Program::new(lock_twice)), false, &["lock_twice"]);
 }
 

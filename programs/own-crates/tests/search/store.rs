@@ -30,16 +30,15 @@ pub(crate) fn define<M: Model>(test: &mut Test, main: fn() -> Fallible, variant:
                 let (model, has_failed) = (Rc::clone(&model), Rc::new(Cell::new(false)));
                 let failed = Rc::clone(&has_failed);
                 let program = Program::new(main).arg(starts.get().to_string()).arg(variant.to_string());
-                let program =
-                    program.io_uring().fail_on_panic().on_line(move |line| match line.strip_prefix("= ") {
-                        Some(fact) => {
-                            let mut words = fact.split_whitespace();
-                            let verb = words.next().unwrap();
-                            let numbers: Vec<u64> = words.map(|word| word.parse().unwrap()).collect();
-                            model.borrow_mut().handle(verb, &numbers);
-                        }
-                        None => failed.set(failed.get() || line.starts_with(DISK_FAILED)),
-                    });
+                let program = program.io_uring().on_line(move |line| match line.strip_prefix("= ") {
+                    Some(fact) => {
+                        let mut words = fact.split_whitespace();
+                        let verb = words.next().unwrap();
+                        let numbers: Vec<u64> = words.map(|word| word.parse().unwrap()).collect();
+                        model.borrow_mut().handle(verb, &numbers);
+                    }
+                    None => failed.set(failed.get() || line.starts_with(DISK_FAILED)),
+                });
                 program.run(node.providers()).await?;
                 if !has_failed.get() {
                     last_clean.set(starts.get());

@@ -75,12 +75,8 @@ async fn commit(time: impl TimeProvider, file: impl File, task: u64) -> io::Resu
 fn serve_returns_each_body_unchanged() {
     programs_support::require_guests!();
     crate::search(8, |test| {
-        test.node("server", 1, |node| {
-            programs_support::run(Program::new(echo).io_uring().fail_on_panic(), node.providers())
-        });
-        test.client("client", |node| {
-            programs_support::run(Program::new(post_all).fail_on_panic(), node.providers())
-        });
+        test.node("server", 1, |node| programs_support::run(Program::new(echo).io_uring(), node.providers()));
+        test.client("client", |node| programs_support::run(Program::new(post_all), node.providers()));
         test.chaos(Chaos::swarm().for_secs(4));
     });
 }

@@ -7,7 +7,9 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use samestep_provider_traits::{File, OpenOptions, StorageProvider, TaskProvider, TcpListener, TimeProvider};
+use samestep_provider_traits::{
+    File, OpenOptions, StorageProvider, TaskProvider, TcpListener, TcpStream, TimeProvider,
+};
 use samestep_sim::{Chaos, SimContext, SimTcpStream, Test};
 
 use crate::{Outcome, Words, is_found, is_sound, receive, send};
@@ -92,6 +94,7 @@ fn define(test: &mut Test, keeps: bool) {
                     Ok(Err(_)) | Err(_) => context.sleep(Duration::from_millis(100)).await,
                 }
             };
+            stream.set_keep_alive(Some(Duration::from_secs(60)));
             // If the connection is lost, the client does not need the answer.
             if send(&stream, [number, 0]).await.is_ok() {
                 let _lost = receive(&stream).await;

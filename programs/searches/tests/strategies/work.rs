@@ -56,7 +56,7 @@ fn the_report_compares_the_median_run_with_one_without_faults() {
         (Work::Answers, "40 answered requests (100 without faults), servers up 40 % of the time"),
     ];
     for (work, expected) in cases {
-        let report = search(3).fail_on_starvation().report(|test| shop(test, work, 40 * TICK));
+        let report = search(3).report(|test| shop(test, work, 40 * TICK));
         let line = format!("work of the median run, in 10.0 s of 10s with faults: {expected}\n");
         assert!(report.text().contains(&line), "{}", report.text());
         assert!(report.is_ok() && !report.text().contains("warning"), "{}", report.text());
@@ -64,7 +64,7 @@ fn the_report_compares_the_median_run_with_one_without_faults() {
 }
 
 #[test]
-fn a_starved_search_warns_or_fails() {
+fn a_starved_search_fails_unless_the_test_allows_that() {
     let cases = [
         (Work::Marks, 9, "only 9 orders (100 without faults)"),
         (Work::Marks, 0, "only 0 orders (100 without faults)"),
@@ -75,17 +75,17 @@ fn a_starved_search_warns_or_fails() {
     ];
     for (work, ticks, symptom) in cases {
         let define = |test: &mut Test| shop(test, work, ticks * TICK);
-        let report = search(3).report(define);
+        let report = search(3).allow_inconclusive().report(define);
         let warning = report.text().lines().find(|line| line.starts_with("warning: the search is starved"));
         assert!(report.is_ok() && warning.is_some_and(|line| line.contains(symptom)), "{}", report.text());
-        assert!(!search(3).fail_on_starvation().report(define).is_ok());
+        assert!(!search(3).report(define).is_ok());
     }
 }
 
 #[test]
 #[should_panic(expected = "the search is starved")]
 fn a_starved_run_can_panic() {
-    search(1).fail_on_starvation().run(|test| shop(test, Work::Marks, TICK));
+    search(1).run(|test| shop(test, Work::Marks, TICK));
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn a_wrong_name_starves_the_search_despite_a_mark_in_the_setup() {
     for (target, symptom) in
         [("sever:80", r#"No member is called "sever""#), ("10.9.9.9:80", "no server answered")]
     {
-        let report = search(16).fail_on_starvation().report(|test| {
+        let report = search(16).report(|test| {
             let _server = test.node("server", 1, |node| serve(node, Work::Answers));
             test.setup("setup", |_| async {
                 mark_progress("tables");

@@ -30,7 +30,6 @@ pub(crate) trait TcpStream {
     fn reset(self: Box<Self>) -> BoxFuture<io::Result<()>>;
     fn set_keep_alive(&self, timeout: Option<Duration>);
     fn set_user_timeout(&self, timeout: Duration);
-    fn has_keep_alive_expired(&self) -> bool;
     fn poll_failure(&self, cx: &mut Context<'_>) -> Poll<io::ErrorKind>;
     fn local_addr(&self) -> io::Result<SocketAddr>;
     fn peer_addr(&self) -> io::Result<SocketAddr>;
@@ -105,10 +104,6 @@ impl<T: traits::TcpStream> TcpStream for T {
 
     fn set_user_timeout(&self, timeout: Duration) {
         self.set_user_timeout(timeout);
-    }
-
-    fn has_keep_alive_expired(&self) -> bool {
-        self.has_keep_alive_expired()
     }
 
     fn poll_failure(&self, cx: &mut Context<'_>) -> Poll<io::ErrorKind> {

@@ -227,7 +227,6 @@ impl Setup {
             has_sdk: self.personality.is_installed && simulator::current().is_some(),
             work_unit: if host.has_chaos && is_first { Decision::work_unit(decide) } else { Duration::ZERO },
             published: settings.published.clone(),
-            has_linux_keep_alive: settings.has_linux_keep_alive || host.is_container,
             shares: self.node.shares().into_iter().map(into_bytes).collect(),
             root: self.layer.as_ref().map(|layer| layer.root.clone()),
             marks: marks.unwrap_or_default(),

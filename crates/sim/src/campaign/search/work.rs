@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use crate::campaign::policy::TestPolicy;
 use crate::failure::escaped;
 use crate::failure::note::Note;
 use crate::failure::note::NoteKind::{Detail, NotTried, Warning};
@@ -25,7 +26,7 @@ pub(crate) struct WorkSummary {
     /// The extent of the search for races inside executables.
     pub(super) code_sites: Option<Note>,
     chaos: Option<(ChaosKind, Duration)>,
-    /// Whether the test has a swarm or a plan of faults, and whether any run had a fault.
+    /// Whether the test has a swarm, a plan of faults or an enabled fault, and whether any run had a fault.
     wants_faults: bool,
     has_fault: bool,
     servers_max: u32,
@@ -44,6 +45,8 @@ enum Measure {
     Answers,
     Syncs,
     Connects,
+    /// 1 if clients have connected, and none has waited for an answer.
+    OneWay,
     PercentUp,
     Millis,
 }
@@ -69,8 +72,9 @@ impl WorkSummary {
         self.runs += 1;
         self.chaos = outcome.chaos;
         self.kind = outcome.parts.kind;
-        self.wants_faults |=
-            outcome.has_plans || self.chaos.is_some_and(|(kind, _)| kind != ChaosKind::Given);
+        self.wants_faults |= outcome.has_plans
+            || !outcome.families_on.is_empty()
+            || self.chaos.is_some_and(|(kind, _)| kind != ChaosKind::Given);
         self.has_fault |= outcome.report.has_signals
             || FaultFamily::ALL.iter().any(|it| outcome.report.faults.count(*it) > 0);
         self.servers_max = self.servers_max.max(work.servers);
@@ -134,6 +138,7 @@ impl WorkSummary {
         } else if self.servers_max > 0
             && self.median(&Measure::Connects) > 0
             && self.median(&Measure::Answers) == 0
+            && self.median(&Measure::OneWay) == 0
         {
             let next_step = match &self.unknown_name {
                 Some(name) => format!("No {} is called {name:?}", Wording::of(self.kind).member),
@@ -147,6 +152,12 @@ impl WorkSummary {
         };
         let next_step = Wording::of(self.kind).let_system_work;
         Some(format!("the search is starved: {symptom}. To let the system work, {next_step}"))
+    }
+
+    /// Whether the test asks for faults, and none has acted.
+    pub(crate) fn lacks_faults(&self) -> bool {
+        let is_asked = self.servers_max > 0 || !TestPolicy::of(self.kind).has_default_faults;
+        self.wants_faults && is_asked && !self.has_fault
     }
 
     /// The faults that the servers did not meet.
@@ -194,7 +205,7 @@ impl WorkSummary {
         all.retain(|measure| match measure {
             Measure::Marks(_) => true,
             Measure::Answers | Measure::Syncs => !has_marks,
-            Measure::Connects | Measure::PercentUp | Measure::Millis => false,
+            Measure::Connects | Measure::OneWay | Measure::PercentUp | Measure::Millis => false,
         });
         all
     }
@@ -243,6 +254,7 @@ fn measures(work: &Work) -> impl Iterator<Item = (Measure, u64)> {
         (Measure::Answers, work.answers),
         (Measure::Syncs, work.syncs),
         (Measure::Connects, work.connects),
+        (Measure::OneWay, u64::from(work.has_connected && !work.has_awaited_answer)),
         (Measure::PercentUp, u64::try_from(percent_up).unwrap_or(100)),
         (Measure::Millis, u64::try_from(work.time.as_millis()).unwrap_or(u64::MAX)),
     ];

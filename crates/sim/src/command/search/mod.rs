@@ -119,6 +119,8 @@ pub struct ExplainedRun {
     pub failure: Option<String>,
     /// Whether that only says why the run has no verdict.
     pub is_abandoned: bool,
+    /// Whether the run passes, but with fewer tests than the run without faults.
+    pub has_fewer_tests: bool,
     /// Whether an older release wrote the line of this replay.
     pub is_of_older_line: bool,
     /// The replay line.
@@ -288,11 +290,9 @@ pub fn up(
         _ if outcome.abandoned().is_some() => Some(Doubt::Abandoned),
         _ if is_never_ready(&outcome) => Some(Doubt::NeverReady),
         Some(_) => None,
-        None => outcome
-            .summary
-            .as_ref()
-            .and_then(|it| it.evidence.doubt(false))
-            .filter(|it| *it == Doubt::CutShort),
+        None => {
+            outcome.summary.as_ref().and_then(|it| it.evidence.doubt()).filter(|it| *it == Doubt::CutShort)
+        }
     };
     let mut run =
         explain_start(&outcome, output, &FailureDirectory::for_single_run(output.directory.clone()));

@@ -50,9 +50,16 @@ pub fn replay(
         outcome
     });
     let saved = saved.masked(&outcome);
-    let checker = Checker::new(&saved, search);
-    let start =
-        start.filter(|_| has_failed && search.similar_runs != Some(0) && !saved.is_known_in(&outcome));
+    let tests = match &start {
+        Some(start) => start.passed_tests(),
+        None => outcome
+            .passed_tests()
+            .and_then(|_| with_watch(|| scenario.run(&request.reference())).passed_tests()),
+    };
+    let has_fewer_tests = outcome.has_fewer_tests(tests);
+    let checker = Checker::new(&saved, search, tests);
+    let is_settled = !has_failed || has_fewer_tests || saved.is_known_in(&outcome);
+    let start = start.filter(|_| !is_settled && search.similar_runs != Some(0));
     if start.is_some() {
         checker.review(&mut outcome);
     }
@@ -69,7 +76,7 @@ pub fn replay(
         .unzip();
     let run =
         failed.flatten().unwrap_or_else(|| explain(&saved, &outcome, &changes, check.is_some(), output));
-    Ok((ExplainedRun { changes, ..run }, check))
+    Ok((ExplainedRun { has_fewer_tests, changes, ..run }, check))
 }
 
 /// Writes the files of the saved run. A pass that `is_checked` by further runs has their evidence instead of its story.

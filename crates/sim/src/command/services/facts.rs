@@ -116,6 +116,12 @@ impl Supervise for Supervisor {
             effects: inner.effects(core),
             reference: Arc::new(Reference { uptimes, outputs: inner.outputs.clone() }),
             clients_end: inner.clients_end(),
+            passed_tests: inner
+                .outputs
+                .values()
+                .map(|it| it.passed_tests)
+                .max()
+                .filter(|_| inner.kind != TestKind::Services),
             needs_reference: inner.needs_reference,
             members: inner.members.clone(),
             images: inner.settings.images.clone(),

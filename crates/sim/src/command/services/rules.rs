@@ -1,7 +1,8 @@
 //! Judges one run of a Compose file. This is a state machine without access to the world.
 //!
 //! 1. Clients, jobs and commands must end with 0.
-//! 2. A server must not end, unless a fault, a request to stop or its restart policy covers that.
+//! 2. A server must not end, unless a fault, a request to stop or its restart policy covers that. Once the system is
+//!    ready, the policy covers an error only after a fault or a refused connection. It never covers a signal such as SIGSEGV.
 //! 3. After the faults, each server must be up and healthy for 30 s in a row. They must begin within the timeout.
 //!    A short run waits that long only if a server has exited.
 //!

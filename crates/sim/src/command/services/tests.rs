@@ -151,8 +151,8 @@ fn the_start_waits_for_jobs_and_then_gives_unchecked_servers_2_seconds() {
 #[test]
 fn a_pass_needs_a_check_and_work_under_faults() {
     let mut evidence = Evidence { has_only_brief_clients: true, ..Evidence::default() };
-    assert_eq!(evidence.doubt(false), Some(Doubt::NoCheck));
-    assert_eq!(Evidence { assertions: 1, ..evidence.clone() }.doubt(false), Some(Doubt::BriefClients));
+    assert_eq!(evidence.doubt(), Some(Doubt::NoCheck));
+    assert_eq!(Evidence { assertions: 1, ..evidence.clone() }.doubt(), Some(Doubt::BriefClients));
     let with_driver = |has_ended| Evidence {
         commands: [(
             "driver".to_owned(),
@@ -162,10 +162,10 @@ fn a_pass_needs_a_check_and_work_under_faults() {
         ..Evidence::default()
     };
     evidence.absorb(with_driver(false));
-    assert_eq!(Evidence { assertions: 1, ..evidence.clone() }.doubt(false), Some(Doubt::NoDriver));
+    assert_eq!(Evidence { assertions: 1, ..evidence.clone() }.doubt(), Some(Doubt::NoDriver));
     evidence.absorb(with_driver(true));
     evidence.absorb(with_driver(false));
-    assert_eq!([true, false].map(|is_starved| evidence.doubt(is_starved)), [Some(Doubt::Starved), None]);
+    assert_eq!(evidence.doubt(), None);
 }
 
 #[test]
@@ -185,11 +185,11 @@ fn causes_differ_by_the_words_of_the_program_and_not_by_its_replica() {
 fn runs_that_a_known_failure_cuts_short_check_nothing() {
     let run = |is_whole| Evidence { runs: 1, whole_runs: usize::from(is_whole), ..Evidence::default() };
     let mut evidence = run(false);
-    assert_eq!(Evidence { assertions: 1, ..evidence.clone() }.doubt(false), Some(Doubt::CutShort));
+    assert_eq!(Evidence { assertions: 1, ..evidence.clone() }.doubt(), Some(Doubt::CutShort));
     evidence.absorb(run(true));
-    assert_eq!(Evidence { assertions: 1, ..evidence.clone() }.doubt(false), None);
+    assert_eq!(Evidence { assertions: 1, ..evidence.clone() }.doubt(), None);
     (0..9).for_each(|_| evidence.absorb(run(false)));
-    assert_eq!(Evidence { assertions: 1, ..evidence.clone() }.doubt(false), Some(Doubt::CutShort));
+    assert_eq!(Evidence { assertions: 1, ..evidence.clone() }.doubt(), Some(Doubt::CutShort));
 }
 
 fn policy(role: Role, restart: Restart) -> Policy {

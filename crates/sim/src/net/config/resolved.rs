@@ -75,7 +75,7 @@ pub(crate) struct Limits {
     pub(crate) datagram_bytes_max: usize,
     pub(crate) connect: u64,
     pub(crate) retransmission: u64,
-    pub(crate) keep_alive: u64,
+    pub(crate) window_probe: u64,
     pub(crate) silent_crash: Chance,
 }
 
@@ -193,7 +193,7 @@ impl Limits {
             datagram_bytes_max: limits.datagram_bytes_max.min(WINDOW_BYTES_MAX),
             connect: duration_nanos(limits.connect_timeout),
             retransmission: duration_nanos(limits.retransmission_timeout),
-            keep_alive: duration_nanos(limits.keep_alive_timeout),
+            window_probe: duration_nanos(limits.window_probe_timeout),
             silent_crash: Chance::from_probability(limits.silent_crash_probability),
         }
     }

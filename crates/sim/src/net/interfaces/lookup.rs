@@ -83,6 +83,7 @@ impl Network {
         if found.is_empty() {
             // The caller would have connected.
             kernel.progress.connect(node, self.interfaces.by_ip[&all[0].ip]);
+            kernel.progress.miss_peer(node, kernel.now);
             return Err(LookupError::Stopped(host.to_owned()));
         }
         if self.has_containers {

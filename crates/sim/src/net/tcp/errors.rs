@@ -16,7 +16,6 @@ impl Network {
             TcpState::Connecting if own.is_owned => "got no answer",
             TcpState::Failed(ErrorKind::ConnectionRefused) => "refused",
             TcpState::Failed(ErrorKind::TimedOut) => "timed out",
-            TcpState::Failed(_) if self.has_keep_alive_expired(end) => "timed out",
             TcpState::Failed(_) => "was reset",
             _ => return None,
         };

@@ -185,13 +185,16 @@ impl Network {
     /// Fails an end: every later operation on it returns this error.
     pub(super) fn fail_end<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, end: EndId, kind: ErrorKind) {
         let Some(connection) = self.connections.get_mut(end.connection) else { return };
-        let number = connection.number;
+        let (number, peer) = (connection.number, connection.end(end.side.other()).node);
         let state = connection.end_mut(end.side);
         if !matches!(state.tcp_state, TcpState::Open | TcpState::Connecting) {
             return;
         }
         state.tcp_state = TcpState::Failed(kind);
         let node = state.node;
+        if kind == ErrorKind::ConnectionRefused && peer != node {
+            kernel.progress.miss_peer(node, kernel.now);
+        }
         state.timeouts.cancel(kernel);
         kernel.wake(state.reader.take());
         kernel.wake(state.writer.take());

@@ -36,6 +36,7 @@ impl Network {
             Poll::Ready(Ok(most)) if most > 0 => most,
             Poll::Pending => {
                 if let Some(waker) = waker() {
+                    kernel.progress.wait_for_data(connection.end(end.side).node);
                     connection.wait_to_read(kernel, end.side, waker);
                 }
                 return Poll::Pending;

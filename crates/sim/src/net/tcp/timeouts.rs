@@ -1,4 +1,4 @@
-//! Timeouts of an open connection: retransmission, the simulator's keep-alive, and those that a program sets.
+//! Timeouts of an open connection: retransmission, the probes of a full window, and the keep-alive that a program sets.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -13,26 +13,17 @@ use crate::net::{NetDue, Network};
 /// The timeouts of one end. Durations are in nanoseconds.
 #[derive(Debug, Default)]
 pub(crate) struct Timeouts {
-    keep_alive: KeepAlive,
+    /// Off unless the program sets it, as on Linux.
+    keep_alive: Option<u64>,
     /// Replaces the retransmission timeout.
     pub(crate) user: Option<u64>,
-    /// Event at which a reset arrives, or the simulator's keep-alive expires.
+    /// Event at which a reset arrives, or the probes of a full window give up.
     due: Option<EventId>,
     is_reset_due: bool,
     /// Event at which the program's keep-alive expires.
     probes_due: Option<EventId>,
     /// Whether nothing will ever arrive from the peer again.
     is_peer_gone: bool,
-    /// Whether the end failed although Linux would still wait.
-    has_expired: bool,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum KeepAlive {
-    #[default]
-    Simulator,
-    Off,
-    After(u64),
 }
 
 impl Timeouts {
@@ -41,29 +32,18 @@ impl Timeouts {
             kernel.events.cancel(event);
         }
     }
-
-    /// The error of a timeout. A program that has set one gets the error of Linux.
-    fn error(&self) -> ErrorKind {
-        let is_default = self.keep_alive == KeepAlive::Simulator && self.user.is_none();
-        if is_default { ErrorKind::ConnectionReset } else { ErrorKind::TimedOut }
-    }
 }
 
 impl Connection {
-    /// Whether the end at `side` fails when the simulator's keep-alive expires.
+    /// Whether the end at `side` fails if its peer stays silent. Even without keep-alive, Linux probes a full window.
     pub(in crate::net) fn fails_in_silence(&self, side: Side) -> bool {
-        let (end, is_retransmitting) = (self.end(side), self.flow(side).retransmission_timeout.is_some());
-        let fails = match end.timeouts.keep_alive {
-            KeepAlive::Simulator => !is_retransmitting || end.timeouts.user.is_none(),
-            // Even without keep-alive, Linux probes a zero window, and gives up.
-            KeepAlive::Off | KeepAlive::After(_) => !is_retransmitting && end.writer.is_some(),
-        };
-        end.is_owned && fails
+        let end = self.end(side);
+        end.is_owned && end.writer.is_some() && self.flow(side).retransmission_timeout.is_none()
     }
 }
 
 impl Network {
-    /// Replaces the simulator's keep-alive for `end`.
+    /// Sets the keep-alive of `end`.
     pub(crate) fn set_keep_alive<E: From<NetDue>>(
         &mut self,
         kernel: &mut Kernel<E>,
@@ -71,8 +51,7 @@ impl Network {
         timeout: Option<Duration>,
     ) {
         let Some(timeouts) = self.timeouts_mut(end) else { return };
-        timeouts.keep_alive =
-            timeout.map_or(KeepAlive::Off, |timeout| KeepAlive::After(duration_nanos(timeout)));
+        timeouts.keep_alive = timeout.map(duration_nanos);
         if let Some(event) = timeouts.probes_due.take() {
             kernel.events.cancel(event);
         }
@@ -94,10 +73,6 @@ impl Network {
         }
     }
 
-    pub(crate) fn has_keep_alive_expired(&self, end: EndId) -> bool {
-        self.connections.get(end.connection).is_some_and(|state| state.end(end.side).timeouts.has_expired)
-    }
-
     /// Fails an end whose data was not acknowledged in time.
     pub(in crate::net) fn retransmission_timeout<E: From<NetDue>>(
         &mut self,
@@ -106,16 +81,15 @@ impl Network {
     ) {
         let Some(connection) = self.connections.get_mut(end.connection) else { return };
         connection.flow_mut(end.side).retransmission_timeout = None;
-        let error = connection.end(end.side).timeouts.error();
         self.drop_segments(kernel, end);
-        self.fail_end(kernel, end, error);
+        self.fail_end(kernel, end, ErrorKind::TimedOut);
         self.expect_silence(kernel, end.other());
         self.release_if_unseen(kernel, end.connection);
     }
 
-    /// Starts the keep-alive timeouts of `end`, because nothing will arrive from its peer any more.
+    /// Starts the timeouts of `end`, because nothing will arrive from its peer any more.
     pub(in crate::net) fn expect_silence<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, end: EndId) {
-        self.schedule_failure(kernel, end, self.settings.limits.keep_alive);
+        self.schedule_failure(kernel, end, self.settings.limits.window_probe);
         self.peer_is_gone(kernel, end);
     }
 
@@ -127,21 +101,16 @@ impl Network {
         }
     }
 
-    /// Handles the arrival of an expected reset, or the expiry of the simulator's keep-alive.
-    pub(in crate::net) fn keep_alive_failed<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, end: EndId) {
+    /// Handles the arrival of an expected reset, or the end of the probes of a full window.
+    pub(in crate::net) fn handle_silence<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, end: EndId) {
         let Some(connection) = self.connections.get_mut(end.connection) else { return };
         let fails = connection.fails_in_silence(end.side);
-        let is_retransmitting = connection.flow(end.side).retransmission_timeout.is_some();
         let state = connection.end_mut(end.side);
         let timeouts = &mut state.timeouts;
         timeouts.due = None;
         let error = match timeouts.is_reset_due {
             true if state.is_owned => ErrorKind::ConnectionReset,
-            false if fails => {
-                timeouts.has_expired |=
-                    state.tcp_state == TcpState::Open && !is_retransmitting && state.writer.is_none();
-                timeouts.error()
-            }
+            false if fails => ErrorKind::TimedOut,
             _ => return,
         };
         self.drop_segments(kernel, end);
@@ -177,7 +146,7 @@ impl Network {
     fn review_probes<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, end: EndId) {
         let Some(connection) = self.connections.get_mut(end.connection) else { return };
         let state = connection.end_mut(end.side);
-        let KeepAlive::After(nanos) = state.timeouts.keep_alive else { return };
+        let Some(nanos) = state.timeouts.keep_alive else { return };
         let is_partitioned = [state.link, state.link_in].iter().any(|link| self.links[*link].is_closed());
         let due = &mut state.timeouts.probes_due;
         if state.is_owned
@@ -203,11 +172,11 @@ impl Network {
         if !state.is_owned || !matches!(state.tcp_state, TcpState::Open | TcpState::Connecting) {
             return;
         }
-        // The earlier of two deadlines counts, and the keep-alive limit is the latest possible one.
-        if state.timeouts.due.is_some() && nanos >= self.settings.limits.keep_alive {
+        // The earlier of two deadlines counts, and the limit of the probes is the latest possible one.
+        if state.timeouts.due.is_some() && nanos >= self.settings.limits.window_probe {
             return;
         }
-        let event = kernel.schedule(nanos, NetDue::KeepAlive(end).into());
+        let event = kernel.schedule(nanos, NetDue::SilentPeer(end).into());
         if let Some(before) = state.timeouts.due.replace(event) {
             kernel.events.cancel(before);
         }

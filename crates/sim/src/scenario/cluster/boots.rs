@@ -116,7 +116,7 @@ const FAILURES_MIN: u32 = 3;
 /// A boot that lasts longer is no part of a crash loop.
 const LIFETIME_MAX: Duration = Duration::from_secs(600);
 /// Time in which earlier faults still explain a failure. For example, a peer may still be starting.
-const SETTLE_TIME: Duration = Duration::from_secs(15);
+pub(super) const SETTLE_TIME: Duration = Duration::from_secs(15);
 const PROOF_MIN: Duration = Duration::from_secs(1);
 const PROOF_MAX: Duration = Duration::from_secs(60);
 /// Lower than [`PROOF_MAX`], because many runs with faults have such a failure and would pay for the wait.

@@ -36,13 +36,10 @@ impl Cluster {
         self.request_shutdown();
     }
 
-    /// The servers that may be in a crash loop, and have no verdict yet.
+    /// The servers that may be in a crash loop.
     fn suspects(&self, world: &SimWorld) -> impl Iterator<Item = usize> {
         let now = world.now();
-        (0..self.len()).filter(move |index| {
-            let member = &self.shared.members[*index];
-            !member.has_looped.get() && member.boots.borrow().is_suspect(now)
-        })
+        (0..self.len()).filter(move |index| self.shared.members[*index].boots.borrow().is_suspect(now))
     }
 
     /// The time that the server has for its shutdown. `None` if it has ended, or does not listen to the request.
@@ -72,6 +69,11 @@ impl Ending {
             // An error in the instant of the request fails the run, as it does without a probation.
             world.shared.run_span(Span { limit: world.time(), events: events_max });
         }
+        // Each server that looped during the start has recovered.
+        let restarts = |index: &usize| self.cluster.shared.members[*index].plan.restart_delay().is_some();
+        (0..self.cluster.len())
+            .filter(restarts)
+            .for_each(|index| self.cluster.forget_crash_loop(world, index));
         stages.shutdown();
     }
 }
@@ -156,23 +158,22 @@ impl Stages<'_> {
         }
     }
 
-    /// Turns errors and panics into verdicts of this stage. Only failed checks remain failures.
+    /// Turns errors and panics into verdicts of this stage. Failed checks, and errors of no member, remain failures.
     fn demote_failures(&self) {
         let (panics, errors) = enter(self.world.shared.id, |core| {
-            let is_check = |record: &Record| matches!(record.failure, Failure::Check { .. });
-            let (checks, errors): (Vec<_>, Vec<_>) = core.failures.drain(..).partition(is_check);
-            core.failures = checks;
+            let remains = |it: &Record| matches!(it.failure, Failure::Check { .. }) || it.origin.is_none();
+            let (kept, errors): (Vec<_>, Vec<_>) = core.failures.drain(..).partition(remains);
+            core.failures = kept;
             (std::mem::take(&mut core.panics), errors)
         });
         for panic in panics {
-            let index = panic.node.and_then(|node| self.cluster.index_of_node(node));
-            self.report(index, &panic.to_string());
-        }
-        for Record { failure, origin, .. } in errors {
-            match origin {
-                Some((node, error)) => self.report(self.cluster.index_of_node(node), &error),
-                None => self.report(None, &failure.to_string()),
+            match panic.node.and_then(|node| self.cluster.index_of_node(node)) {
+                Some(index) => self.report(Some(index), &panic.to_string()),
+                None => self.world.fail(Failure::Panic(panic)),
             }
+        }
+        for (node, error) in errors.into_iter().filter_map(|record| record.origin) {
+            self.report(self.cluster.index_of_node(node), &error);
         }
     }
 
@@ -186,17 +187,20 @@ impl Stages<'_> {
 
     fn report(&self, index: Option<usize>, error: &str) {
         let cluster = self.cluster;
-        let name = match index {
+        match index {
             // The work of the clients is over. Their remaining tasks fail when the servers leave.
-            Some(index) if cluster.peer(index).role == Role::Client => return,
+            Some(index) if cluster.peer(index).role == Role::Client => {}
             Some(index) if cluster.shared.stage.get() == Stage::Shutdown => {
-                return cluster.report_shutdown_error(self.world, index, error);
+                cluster.report_shutdown_error(self.world, index, error);
             }
-            Some(index) => &cluster.peer(index).name,
-            None => "the run",
-        };
-        let message = format!("{name} failed after the last check of the test: {error}");
-        enter(self.world.shared.id, |core| core.diagnostics.warn(&format!("late error of {name}"), &message));
+            Some(index) => {
+                cluster.report_late_error(self.world, index, "after the last check of the test", error);
+            }
+            None => {
+                let message = format!("the run failed after the last check of the test: {error}");
+                enter(self.world.shared.id, |core| core.diagnostics.warn("late error of the run", &message));
+            }
+        }
     }
 }
 

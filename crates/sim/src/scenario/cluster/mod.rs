@@ -58,8 +58,7 @@ pub(crate) struct MemberPlan {
     pub(crate) on_error: OnError,
     /// Whether a panic of the member's main task counts as an error. Panics of tasks that it spawned do not.
     pub(crate) is_panic_an_error: bool,
-    pub(crate) fails_on_crash_loop: bool,
-    pub(crate) fails_on_shutdown_error: bool,
+    pub(crate) allows_shutdown_errors: bool,
     /// Whether the member is the auditor, which runs only the final checks.
     pub(crate) is_auditor: bool,
     /// Whether a shutdown waits for the grace period of its program, as Docker does.
@@ -140,8 +139,6 @@ struct Member {
     signalled_boot: Cell<Option<u32>>,
     /// Empty unless the member restarts after errors.
     boots: RefCell<Boots>,
-    /// Whether a crash loop of the member was reported.
-    has_looped: Cell<bool>,
 }
 
 struct Running {
@@ -178,7 +175,6 @@ impl Cluster {
                 was_polled: Cell::new(false),
                 signalled_boot: Cell::new(None),
                 boots: RefCell::default(),
-                has_looped: Cell::new(false),
             }
         };
         let members: Vec<Member> = plans.into_iter().map(member).collect();
@@ -217,7 +213,9 @@ impl Cluster {
             self.shared.clients_left.set(self.shared.clients_left.get() + 1);
         }
         if member.plan.restart_delay().is_some() {
-            enter(world.shared.id, |core| core.diagnostics.restarting.insert(member.node));
+            enter(world.shared.id, |core| {
+                core.diagnostics.restarting.insert(member.node, member.plan.is_panic_an_error)
+            });
         }
         self.note_start(&world, index);
         let shutdown = Shutdown::new();

@@ -173,6 +173,7 @@ fn chaotic(config: WorldConfig) -> SimWorld {
                     let Some(Ok(stream)) = super::within(&providers, limit, connecting).await else {
                         continue;
                     };
+                    stream.set_keep_alive(Some(Duration::from_secs(60)));
                     let _ = stream.write_all(vec![7; 5_000]).await;
                     let _ = stream.shutdown().await;
                     let _ = read_to_end(&stream).await;

@@ -324,7 +324,7 @@ fn rules_filter_tcp_segments() {
 }
 
 #[test]
-fn a_stream_whose_segments_are_always_dropped_is_reset() {
+fn a_stream_whose_segments_are_always_dropped_times_out() {
     let (world, nodes) = world_of(WorldConfig::new(1), 2);
     let (near, _far, _listener) = pair(&world, &nodes);
     world.network().set_rule(|_| MessageAction::Drop);
@@ -333,7 +333,7 @@ fn a_stream_whose_segments_are_always_dropped_is_reset() {
         write_all(&near, "never").await;
         near.read(vec![0; 8]).await.0
     });
-    assert_eq!(read.unwrap_err().kind(), ErrorKind::ConnectionReset);
+    assert_eq!(read.unwrap_err().kind(), ErrorKind::TimedOut);
     let took = world.now() - started;
     // The default limit for unacknowledged data.
     assert!(took >= Duration::from_secs(20) && took < Duration::from_secs(21), "{took:?}");
@@ -352,7 +352,7 @@ fn a_segment_can_be_dropped_for_hours() {
         write_all(&near, "never").await;
         near.read(vec![0; 8]).await.0
     });
-    assert_eq!(read.unwrap_err().kind(), ErrorKind::ConnectionReset);
+    assert_eq!(read.unwrap_err().kind(), ErrorKind::TimedOut);
     assert_eq!((world.now() - started).as_secs(), 7_200);
 }
 
@@ -406,6 +406,7 @@ fn closed_connections_leave_no_pending_events() {
 fn a_half_open_connection_is_silent_until_its_limits() {
     let (world, nodes) = world_of(WorldConfig::new(1), 2);
     let (near, far, _listener) = pair(&world, &nodes);
+    far.set_keep_alive(Some(Duration::from_secs(60)));
     assert!(world.network().make_half_open(&near));
     let started = world.now();
     let mut reading = world.spawn(Some(nodes[1]), "reader", async move { read_to_end(&far).await });
@@ -413,11 +414,11 @@ fn a_half_open_connection_is_silent_until_its_limits() {
         write_all(&near, "into the void").await;
         near.read(vec![0; 8]).await.0
     });
-    assert_eq!(read.unwrap_err().kind(), ErrorKind::ConnectionReset);
+    assert_eq!(read.unwrap_err().kind(), ErrorKind::TimedOut);
     assert!((world.now() - started).as_secs() == 20, "the writer's limit");
     let (received, end) = world.block_on(&mut reading).unwrap().unwrap();
-    assert_eq!((&received[..], end.unwrap_err().kind()), (&b""[..], ErrorKind::ConnectionReset));
-    assert_eq!(world.now() - started, Duration::from_secs(60), "the limit of who only listens");
+    assert_eq!((&received[..], end.unwrap_err().kind()), (&b""[..], ErrorKind::TimedOut));
+    assert_eq!(world.now() - started, Duration::from_secs(60), "the keep-alive of the reader");
     assert_eq!(world.faults().count(FaultFamily::HalfOpen), 1);
 }
 

@@ -15,7 +15,7 @@ fn config(silent_crash_probability: f64) -> WorldConfig {
         silent_crash_probability,
         connect_timeout: Duration::from_secs(7),
         retransmission_timeout: Duration::from_secs(5),
-        keep_alive_timeout: Duration::from_secs(11),
+        window_probe_timeout: Duration::from_secs(11),
         ..NetworkLimits::default()
     })
 }
@@ -43,12 +43,13 @@ fn a_node_that_is_shut_down_closes_its_connections() {
 fn a_silent_crash_is_noticed_by_the_keep_alive() {
     let (world, nodes) = world_of(config(1.0), 2);
     let (near, far, _listener) = pair(&world, &nodes);
+    near.set_keep_alive(Some(Duration::from_secs(11)));
     world.kill(nodes[1], Down::Crash);
     // The test drops the stream after the crash, so the node must send nothing.
     drop(far);
     let started = world.now();
     let read = on(&world, nodes[0], async move { near.read(vec![0; 8]).await.0 });
-    assert_eq!(read.unwrap_err().kind(), ErrorKind::ConnectionReset);
+    assert_eq!(read.unwrap_err().kind(), ErrorKind::TimedOut);
     assert_eq!(world.now() - started, Duration::from_secs(11));
     assert_eq!(world.faults().count(FaultFamily::HalfOpen), 1);
 }
@@ -63,7 +64,7 @@ fn writes_to_a_dead_node_time_out() {
         write_all(&near, "anybody there?").await;
         near.read(vec![0; 8]).await.0
     });
-    assert_eq!(read.unwrap_err().kind(), ErrorKind::ConnectionReset);
+    assert_eq!(read.unwrap_err().kind(), ErrorKind::TimedOut);
     let waited = world.now() - started;
     assert!(waited >= Duration::from_secs(5) && waited < Duration::from_millis(5_010), "{waited:?}");
 }
@@ -98,6 +99,7 @@ fn a_rebooted_node_resets_unknown_connections() {
 fn a_dead_node_does_not_retransmit() {
     let (world, nodes) = world_of(config(1.0), 2);
     let (near, far, _listener) = pair(&world, &nodes);
+    far.set_keep_alive(Some(Duration::from_secs(11)));
     let network = world.network();
     on(&world, nodes[0], async move {
         write_all(&near, "arrives").await;
@@ -109,7 +111,7 @@ fn a_dead_node_does_not_retransmit() {
     network.heal(partition);
     let (received, end) = on(&world, nodes[1], async move { read_to_end(&far).await });
     assert_eq!(received, b"arrives");
-    assert_eq!(end.unwrap_err().kind(), ErrorKind::ConnectionReset);
+    assert_eq!(end.unwrap_err().kind(), ErrorKind::TimedOut);
 }
 
 #[test]
@@ -158,14 +160,16 @@ fn a_client_detects_a_crash_during_the_handshake() {
     world.network().set_delay(nodes[1], nodes[0], Duration::from_secs(2));
     let mut reading = world.spawn(Some(nodes[0]), "client", async move {
         let stream = client.network().connect(address(1, 80)).await.unwrap();
+        stream.set_keep_alive(Some(Duration::from_secs(11)));
         stream.read(vec![0; 8]).await.0
     });
     world.run_until(world.time().after(Duration::from_secs(1)));
     let crashed = world.now();
     world.kill(nodes[1], Down::Crash);
     let read = world.block_on(&mut reading).expect("the client waits forever").unwrap();
-    assert_eq!(read.unwrap_err().kind(), ErrorKind::ConnectionReset);
-    assert_eq!(world.now() - crashed, Duration::from_secs(11));
+    assert_eq!(read.unwrap_err().kind(), ErrorKind::TimedOut);
+    // The keep-alive begins when the answer has arrived.
+    assert_eq!((world.now() - crashed).as_secs(), 1 + 11);
 }
 
 #[test]

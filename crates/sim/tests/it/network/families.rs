@@ -180,7 +180,7 @@ fn traffic(config: WorldConfig) -> (SimWorld, Vec<String>) {
     let limits = NetworkLimits {
         connect_timeout: Duration::from_millis(800),
         retransmission_timeout: Duration::from_millis(500),
-        keep_alive_timeout: Duration::from_secs(1),
+        window_probe_timeout: Duration::from_secs(1),
         ..NetworkLimits::default()
     };
     let (world, nodes) = world_of(config.network_limits(limits), 3);
@@ -197,6 +197,7 @@ fn traffic(config: WorldConfig) -> (SimWorld, Vec<String>) {
         serve(&world, *node, move |stream| {
             let note = note.clone();
             async move {
+                stream.set_keep_alive(Some(Duration::from_secs(1)));
                 let (bytes, end) = read_to_end(&stream).await;
                 let written = stream.write_all(bytes.clone()).await.0;
                 note(format!("served {} {end:?} {written:?}", digest(&bytes)));
@@ -217,6 +218,7 @@ fn traffic(config: WorldConfig) -> (SimWorld, Vec<String>) {
                         continue;
                     }
                 };
+                stream.set_keep_alive(Some(Duration::from_secs(1)));
                 for chunk in 0..4 {
                     let (written, _) = stream.write(vec![chunk; 3_000]).await;
                     note(format!("{attempt} wrote {written:?}"));

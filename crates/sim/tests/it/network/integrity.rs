@@ -83,7 +83,7 @@ fn config(seed: u64, bit_flip_probability: f64) -> WorldConfig {
         window_bytes: 4 * 1024,
         connect_timeout: Duration::from_secs(3),
         retransmission_timeout: Duration::from_millis(1500),
-        keep_alive_timeout: Duration::from_secs(4),
+        window_probe_timeout: Duration::from_secs(4),
         ..NetworkLimits::default()
     };
     WorldConfig::new(seed).network(network).network_faults(faults).network_limits(limits)
@@ -168,6 +168,7 @@ fn run(config: WorldConfig) -> (SimWorld, Outcome) {
 
 /// Sends the bytes of one direction, and reads and checks the other direction.
 async fn exchange(stream: &SimTcpStream, sends: Tag, reads: Tag, outcome: &RefCell<Outcome>, me: NodeId) {
+    stream.set_keep_alive(Some(Duration::from_secs(4)));
     let writing = async {
         let bytes: Vec<u8> = (0..sends.len()).map(|offset| sends.byte(offset)).collect();
         let mut rest = &bytes[..];

@@ -17,7 +17,7 @@ fn config() -> WorldConfig {
         window_bytes: 10_000,
         connect_timeout: 7 * SECOND,
         retransmission_timeout: 5 * SECOND,
-        keep_alive_timeout: 11 * SECOND,
+        window_probe_timeout: 11 * SECOND,
         ..NetworkLimits::default()
     })
 }
@@ -151,9 +151,10 @@ fn failure(world: &SimWorld, node: NodeId, stream: SimTcpStream) -> (ErrorKind, 
 }
 
 #[test]
-fn a_long_partition_resets_both_ends() {
+fn a_long_partition_fails_the_writer_and_an_end_with_keep_alive() {
     let (world, nodes) = world_of(config(), 2);
     let (near, far, _listener) = pair(&world, &nodes);
+    far.set_keep_alive(Some(11 * SECOND));
     let partition = world.network().partition(&both(&nodes));
     on(&world, nodes[0], {
         let near = near.clone();
@@ -161,19 +162,20 @@ fn a_long_partition_resets_both_ends() {
     });
     // The writer's connection fails. The other end is not notified.
     let (kind, took) = failure(&world, nodes[0], near);
-    assert_eq!(kind, ErrorKind::ConnectionReset);
+    assert_eq!(kind, ErrorKind::TimedOut);
     assert!(took >= 5 * SECOND && took < 5 * SECOND + SECOND / 100, "{took:?}");
     let (kind, took) = failure(&world, nodes[1], far);
-    assert_eq!(kind, ErrorKind::ConnectionReset);
+    assert_eq!(kind, ErrorKind::TimedOut);
     assert!(took <= 11 * SECOND, "{took:?}");
     world.network().heal(partition);
 }
 
 #[test]
-fn an_idle_connection_outlives_a_short_partition_only() {
-    for (lasts, survives) in [(10, true), (12, false)] {
+fn an_idle_connection_outlives_a_partition_until_its_keep_alive() {
+    for (keep_alive, lasts, survives) in [(None, 12, true), (Some(11), 10, true), (Some(11), 12, false)] {
         let (world, nodes) = world_of(config(), 2);
         let (near, far, _listener) = pair(&world, &nodes);
+        [&near, &far].iter().for_each(|end| end.set_keep_alive(keep_alive.map(Duration::from_secs)));
         world.network().partition_for(&both(&nodes), lasts * SECOND);
         let providers = world.providers(nodes[0]);
         on(&world, nodes[0], async move {
@@ -207,9 +209,10 @@ fn a_closed_return_link_stalls_the_writer() {
         near.shutdown().await.unwrap();
         assert_eq!(reader.await.unwrap().0.len(), 25_000);
         network.partition(&back(&nodes));
+        near.set_keep_alive(Some(11 * SECOND));
         let failed = near.read(vec![0; 8]);
         far.write("unheard").await.0.unwrap();
-        assert_eq!(failed.await.0.unwrap_err().kind(), ErrorKind::ConnectionReset);
+        assert_eq!(failed.await.0.unwrap_err().kind(), ErrorKind::TimedOut);
     });
 }
 
@@ -226,7 +229,7 @@ fn a_writer_times_out_without_acknowledgements() {
         }
     });
     let (kind, took) = failure(&world, nodes[0], near);
-    assert_eq!(kind, ErrorKind::ConnectionReset);
+    assert_eq!(kind, ErrorKind::TimedOut);
     assert!(took > 4 * SECOND && took < 6 * SECOND, "{took:?}");
     drop(far);
 }

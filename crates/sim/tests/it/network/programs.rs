@@ -1,7 +1,7 @@
 //! The network as an ordinary program sees it: timeouts of its own, a reliable loopback, and errors with names.
 
 use std::future::pending;
-use std::io::ErrorKind::{self, ConnectionReset, TimedOut};
+use std::io::ErrorKind::{self, TimedOut};
 use std::time::Duration;
 
 use samestep_provider_traits::{NetworkProvider, TcpListener, TcpStream, UdpSocket};
@@ -16,7 +16,7 @@ fn two_nodes() -> (SimWorld, Vec<NodeId>) {
     let limits = NetworkLimits {
         silent_crash_probability: 1.0,
         retransmission_timeout: secs(5),
-        keep_alive_timeout: secs(11),
+        window_probe_timeout: secs(11),
         ..NetworkLimits::default()
     };
     world_of(WorldConfig::new(1).network_limits(limits), 2)
@@ -39,9 +39,9 @@ fn last_error(world: &SimWorld, node: NodeId) -> String {
 }
 
 #[test]
-fn a_program_replaces_the_keep_alive_of_the_simulator() {
+fn only_the_keep_alive_of_a_program_ends_an_idle_connection() {
     let cases = [
-        (None, Some((ConnectionReset, 11))),
+        (None, None),
         (Some(None), None),
         (Some(Some(secs(3))), Some((TimedOut, 3))),
         (Some(Some(secs(100))), Some((TimedOut, 100))),
@@ -57,7 +57,6 @@ fn a_program_replaces_the_keep_alive_of_the_simulator() {
                 _ => assert!(world.network().make_half_open(&near)),
             }
             assert_eq!(failure(&world, nodes[0], &near), expected, "{fault}, {setting:?}");
-            assert_eq!(near.has_keep_alive_expired(), setting.is_none());
         }
     }
 }
@@ -76,14 +75,13 @@ fn an_idle_connection_survives_a_partition_within_its_keep_alive() {
 
 #[test]
 fn the_user_timeout_replaces_the_retransmission_timeout() {
-    for (timeout, expected) in [(2, (TimedOut, 2)), (60, (TimedOut, 60)), (0, (ConnectionReset, 5))] {
+    for (timeout, expected) in [(2, (TimedOut, 2)), (60, (TimedOut, 60)), (0, (TimedOut, 5))] {
         let (world, nodes) = two_nodes();
         let (near, _far, _listener) = pair(&world, &nodes);
         near.set_user_timeout(secs(timeout));
         world.kill(nodes[1], Down::Crash);
         on(&world, nodes[0], near.write_all("anybody there?")).0.unwrap();
         assert_eq!(failure(&world, nodes[0], &near), Some(expected));
-        assert!(!near.has_keep_alive_expired());
     }
 }
 
@@ -99,7 +97,6 @@ fn a_write_to_a_closed_end_fails_although_its_reset_is_lost() {
     for seed in 0..16 {
         let (world, nodes) = world_of(WorldConfig::new(seed).network(network.clone()), 2);
         let (near, far, _listener) = pair(&world, &nodes);
-        near.set_keep_alive(None);
         let _closes = on(&world, nodes[1], far.write_all("lost"));
         if failure(&world, nodes[0], &near).is_none() {
             uninformed_count += 1;
@@ -174,6 +171,7 @@ fn a_failed_connection_is_the_last_error_of_its_node() {
 
     let (world, nodes) = two_nodes();
     let (near, _far, _listener) = pair(&world, &nodes);
+    near.set_keep_alive(Some(secs(11)));
     world.kill(nodes[1], Down::Crash);
     failure(&world, nodes[0], &near);
     assert_eq!(last_error(&world, nodes[0]), "connection to node-1:80 timed out; node-1 is down");

@@ -74,7 +74,7 @@ impl Machine {
 /// The shipped executable. Its file `/etc/secret` is the cluster's secret, and the token of the administrator.
 pub(super) fn executable(shared: &Shared) -> Program {
     let program = Program::executable(env!("CARGO_BIN_EXE_samestep-outbox"));
-    program.copy(&shared.secret, "/etc/secret").fail_on_panic()
+    program.copy(&shared.secret, "/etc/secret")
 }
 
 /// Runs `program`, and returns whether it succeeded. Any failure other than exit code 1 is a bug.

@@ -63,7 +63,7 @@ fn setup_complete_of_a_client_starts_the_faults() {
     });
     assert_finds(1, "no process has called `setup_complete`", Test::faults_after_setup_complete);
     let text = assert_passes(1, |test| {
-        test.chaos(Chaos::swarm());
+        test.chaos(Chaos::none());
         add_client(test, "client", || shell(SETUP));
     });
     assert!(text.contains("faults do not wait for it"), "{text}");

@@ -204,11 +204,6 @@ impl Options {
             .to_le_bytes()[0]
     }
 
-    /// Whether a read ends on Linux even if the peer never answers.
-    pub(super) fn limits_reads(&self) -> bool {
-        self.timeout(true).is_some() || self.keep_alive().is_some()
-    }
-
     fn timeout(&self, is_receive: bool) -> Option<Duration> {
         self.timeouts[usize::from(is_receive)]
     }
@@ -350,15 +345,11 @@ impl Files {
 
     /// Passes the limits for a silent peer to the node.
     pub(super) fn apply_timeouts(&mut self, id: FileId) {
-        let is_like_linux = self.network.has_linux_keep_alive;
         let socket = self.existing_socket(id);
         let State::Connected(connection) = &socket.state else { return };
         let Some(handle) = connection.handle() else { return };
         let (keep_alive, user_timeout) = (socket.options.keep_alive(), socket.options.user_timeout());
-        // The simulator's own keep-alive stays where it ends the wait sooner.
-        if is_like_linux || keep_alive.is_some_and(|limit| limit < SIMULATOR_KEEP_ALIVE) {
-            self.requests.push(handle, Operation::SetKeepAlive(keep_alive));
-        }
+        self.requests.push(handle, Operation::SetKeepAlive(keep_alive));
         if let Some(timeout) = user_timeout {
             self.requests.push(handle, Operation::SetUserTimeout(timeout));
         }
@@ -368,7 +359,5 @@ impl Files {
 const TCP_BUFFER_BYTES: i32 = 128 * 1024;
 /// `net.core.rmem_default` and `net.core.rmem_max` of Linux.
 const BUFFER_BYTES: i32 = 212_992;
-/// The default of `samestep-sim`.
-const SIMULATOR_KEEP_ALIVE: Duration = Duration::from_secs(60);
 const DEFER_ACCEPT_WARNING: &str =
     "TCP_DEFER_ACCEPT has no effect: on Linux, accept waits for the client's first bytes";
