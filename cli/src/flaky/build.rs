@@ -38,7 +38,7 @@ pub(super) struct Program {
     /// Not empty.
     pub(super) words: Vec<String>,
     pub(super) directory: PathBuf,
-    /// Those that the build tool has set.
+    /// The environment variables that the build tool has set.
     pub(super) variables: BTreeMap<String, String>,
     /// Further paths that the test may read.
     pub(super) shares: Vec<PathBuf>,

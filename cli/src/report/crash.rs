@@ -31,7 +31,7 @@ pub(crate) struct Tally {
 /// The file and the message of the story are first in their lists.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct CrashCause {
-    /// That of the story.
+    /// The fault of the story's crash.
     pub(crate) fault: Fault,
     /// The number of bad states per fault.
     pub(crate) states: BTreeMap<Fault, usize>,

@@ -60,7 +60,7 @@ impl<'a> Suite<'a> {
         Ok(lanes)
     }
 
-    /// Those of `lanes` that are not long. It is an error if none is left, because a check of the canary alone would pass.
+    /// The `lanes` that are not long. It is an error if none is left, because a check of the canary alone would pass.
     pub(crate) fn without_long(&self, mut lanes: Vec<&'a dyn Lane>) -> Result<Vec<&'a dyn Lane>, SuiteError> {
         lanes.retain(|lane| !self.is_long(*lane));
         if lanes.is_empty() { Err(SuiteError::OnlyLong) } else { Ok(lanes) }

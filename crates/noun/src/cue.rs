@@ -14,7 +14,7 @@ impl Noun {
     ///
     /// # Errors
     ///
-    /// Those of [`cue_within`](Self::cue_within).
+    /// The errors of [`cue_within`](Self::cue_within).
     pub fn cue(bytes: &[u8]) -> Result<Self, CueError> {
         Self::cue_within(bytes, &CueLimits::default())
     }

@@ -77,7 +77,7 @@ async fn serve(shard: Shard, socket: OwnedFd, root: PathBuf, config: Arc<ServerC
     drop(world.task().spawn("stop with the others", {
         let stop = stop.clone();
         async move {
-            // That shard was asked to stop, like all, or it has failed. Then its error ends the process.
+            // Another shard ends if all were asked to stop, or if it has failed. If it has failed, its error ends the process.
             shard.ended_shard().await;
             stop.cancel();
         }

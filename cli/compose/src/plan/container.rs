@@ -45,7 +45,7 @@ pub(crate) struct ContainerPlan {
 pub(crate) struct HookPlan {
     pub(crate) words: Vec<String>,
     pub(crate) user: User,
-    /// Empty for that of the service.
+    /// The hook's working directory. If it is empty, the service's applies.
     pub(crate) directory: PathBuf,
     pub(crate) environment: BTreeMap<String, String>,
 }

@@ -156,7 +156,7 @@ impl Loader<'_> {
 }
 
 impl Plan {
-    /// The time with faults.
+    /// The duration of fault injection.
     pub(crate) fn duration(&self) -> Duration {
         self.settings.duration.unwrap_or(DURATION)
     }

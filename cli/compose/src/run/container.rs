@@ -29,7 +29,7 @@ pub(super) struct Container {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) handle: samestep_guest::Container,
-    /// That of the latest boot.
+    /// The context of the latest boot.
     pub(super) context: RefCell<Option<SimContext>>,
     /// Its program has started, and the hooks of that start have run.
     pub(super) started: Latch,
@@ -56,7 +56,7 @@ pub(super) struct Observers {
 struct RunningMark<'a>(&'a State);
 
 impl Container {
-    /// That of its current version.
+    /// The plan of the container's current version.
     pub(super) fn plan(&self) -> &ContainerPlan {
         self.system.plan.containers[self.index].at_version(self.state().upgrades.get().version)
     }

@@ -74,7 +74,7 @@ pub enum Argument {
 /// The output for a [`Prompt`]: all of it after calls, and that of one write after a signal.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Told {
-    /// That of the prompt.
+    /// The thread that the prompt names.
     pub thread: u32,
     /// The thread that has printed the text.
     pub writer: u32,

@@ -180,7 +180,7 @@ impl<R: ReadAt + ?Sized> DataFile<R> {
     ///
     /// # Errors
     ///
-    /// Those of [`Self::table`].
+    /// The errors of [`Self::table`].
     pub fn tables(&self) -> Result<Vec<(Vec<u8>, Table)>, ReadError> {
         let mut tables = Vec::new();
         let mut names = self.names();

@@ -291,7 +291,7 @@ impl<'g> EpochWriter<'g> {
     ///
     /// # Errors
     ///
-    /// Those of [`Self::append`], and [`WriteError::Order`] if a number is not greater than the one before it. After an
+    /// The errors of [`Self::append`], and [`WriteError::Order`] if a number is not greater than the one before it. After an
     /// error, no event was appended.
     pub fn append_numbered<V: AsRef<[u8]>>(
         &mut self,

@@ -108,7 +108,7 @@ impl<M: StateMachine> Replay<M> {
     ///
     /// # Errors
     ///
-    /// Those of [`Self::run_with`].
+    /// The errors of [`Self::run_with`].
     pub fn run<S: ReplaySource>(
         &mut self,
         source: &mut S,

@@ -100,7 +100,7 @@ pub fn encode(jam: &[u8]) -> Result<Vec<u8>, FrameError> {
 ///
 /// # Errors
 ///
-/// Those of [`encode`], and [`FrameError::Io`].
+/// The errors of [`encode`], and [`FrameError::Io`].
 pub fn write_frame(writer: &mut impl Write, jam: &[u8]) -> Result<(), FrameError> {
     writer.write_all(&encode(jam)?)?;
     Ok(writer.flush()?)

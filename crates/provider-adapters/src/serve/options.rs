@@ -155,7 +155,7 @@ impl ServeOptions {
     ///
     /// # Errors
     ///
-    /// Those of [`serve`](crate::serve()). [`TimedOut`](io::ErrorKind::TimedOut) if the
+    /// The errors of [`serve`](crate::serve()). [`TimedOut`](io::ErrorKind::TimedOut) if the
     /// [shutdown timeout](Self::shutdown_timeout) has interrupted requests. All connections have ended then, too.
     pub async fn serve<P, S, B>(
         &self,

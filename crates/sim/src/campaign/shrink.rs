@@ -228,7 +228,7 @@ struct Search<'a> {
     passed: BTreeSet<u64>,
     /// Whether a run was abandoned, so that a removal is untested.
     has_gap: bool,
-    /// Those of the smallest run.
+    /// The strategy of the smallest run. `effects` belongs to the same run.
     strategy: Strategy,
     effects: Option<Effects>,
     passes: &'static Passes,

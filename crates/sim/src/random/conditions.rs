@@ -59,7 +59,7 @@ impl Fractions {
     }
 }
 
-/// Those of a run with these decisions.
+/// The conditions of a run with these decisions.
 pub(crate) fn given(choices: &mut Choices) -> Conditions {
     let [fraction, lateness, salt] = OF_START.map(|site| choices.given(ChoiceFamily::Setup, site));
     let [fraction, lateness] = [fraction % SECOND, lateness.min(SECOND)].map(Duration::from_micros);

@@ -16,7 +16,7 @@ pub(crate) enum Settings {
 }
 
 impl Settings {
-    /// Those of a run with these decisions. If the run draws its decisions and has none of these, `seed` decides.
+    /// The settings of a run with these decisions. If the run draws its decisions and has none of these, `seed` decides.
     pub(crate) fn of(tape: Option<&Tape>, seed: u64) -> Self {
         let Some(tape) = tape.filter(|tape| !is_branched(tape) || tape.keys().any(is_setting)) else {
             return Self::Drawn(seed);

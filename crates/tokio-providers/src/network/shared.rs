@@ -22,7 +22,7 @@ pub(super) enum Direction {
 ///
 /// Tokio's `readable` borrows the socket while a call waits. Then `close` would have to wait for calls that may never
 /// be polled again. The `poll_*` functions borrow it only during the poll, but store only one waker per direction.
-/// That waker therefore wakes all waiting calls.
+/// The stored waker therefore wakes all waiting calls.
 #[derive(Debug)]
 pub(super) struct Shared<S> {
     socket: RefCell<Option<S>>,

@@ -12,7 +12,7 @@ pub(crate) struct ForkMark(Pages);
 impl ForkMark {
     /// # Errors
     ///
-    /// Those of `mmap` and `madvise`.
+    /// The errors of `mmap` and `madvise`.
     pub(crate) fn new() -> io::Result<Self> {
         let page = Pages::wiped_on_fork()?;
         // SAFETY: the page is mapped, and only this value owns it.

@@ -203,5 +203,5 @@ impl Kernel {
 
 /// Docker's default set, without `CAP_NET_RAW` and `CAP_MKNOD`.
 const ROOT_CAPABILITIES: u64 = 0xA004_05FB;
-/// Those that follow the user id of the file system.
+/// The capabilities that are dropped or raised when the file system user id changes from or to 0.
 const FILE_CAPABILITIES: u64 = 0x1F;

@@ -88,7 +88,7 @@ impl Spins {
 
     /// The thread runs again after a round. Returns whether its next visit ends another one.
     ///
-    /// That is so if other threads made calls during its wait. It most likely still waits, and each of their steps
+    /// Returns `true` if other threads made calls during its wait. It most likely still waits, and each of their steps
     /// would otherwise cost two whole rounds.
     pub(in crate::kernel) fn resume(&mut self, thread: ThreadId, calls: u64) -> bool {
         self.waiting.retain(|spinner| *spinner != thread);

@@ -1,4 +1,4 @@
-//! The file of [`Program::executable`](crate::Program::executable), and the parts of the machine that it sees.
+//! The file of [`Program::executable`](crate::Program::executable), and the parts of the host that it sees.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -62,7 +62,7 @@ pub(super) fn complete(executable: Option<&Executable>, home: &str, environment:
     all.into_iter().collect()
 }
 
-/// The absolute paths that a program sees. One in a root directory has no `executable` of the machine.
+/// The absolute paths of the host that a program sees. A program in a root directory has no `executable` of the host.
 pub(super) fn shares(executable: Option<&Executable>, wanted: &[PathBuf]) -> Result<Vec<PathBuf>, RunError> {
     let mut all = Vec::new();
     if let Some(executable) = executable {

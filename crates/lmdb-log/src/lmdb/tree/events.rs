@@ -69,7 +69,7 @@ impl<R: ReadAt + ?Sized> Events<R> {
     ///
     /// # Errors
     ///
-    /// Those of [`Self::next_event`].
+    /// The errors of [`Self::next_event`].
     pub fn bounds(&mut self) -> Result<Option<(u64, u64)>, ReadError> {
         let last = self.cursor.last_number()?;
         self.seek(0);

@@ -80,7 +80,7 @@ impl Server {
         self.raft.change_membership(voters, false).await.ok().map(|_| Reply::Done)
     }
 
-    /// Those of `nodes` that must not get their address: voters that do not answer there, and nodes of other clusters.
+    /// The ids of the `nodes` that must not get their address: voters that do not answer there, and nodes of other clusters.
     /// A new node may start later.
     async fn refused_among(
         &self,

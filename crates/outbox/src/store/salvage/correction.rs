@@ -26,7 +26,7 @@ pub(super) fn corrections(bytes: &[u8]) -> Vec<(usize, u8)> {
     found
 }
 
-/// That of IEEE 802.3, reflected.
+/// The CRC-32 polynomial of IEEE 802.3, reflected.
 const POLYNOMIAL: u32 = 0xEDB8_8320;
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use crate::kernel::trace::Keep;
 use crate::run::fresh_thread::mark_thread_fresh;
 pub(crate) use witness::Witness;
 
-/// Makes the run, and keeps the requested data.
+/// Executes the run, and keeps the requested data.
 pub(crate) type Run<'a> = dyn Fn(Keep) -> Witness + Sync + 'a;
 
 /// Repeats a run on another thread with another heap layout, and compares it with `first`.
@@ -29,7 +29,7 @@ pub(crate) fn compare(first: &Witness, run: &Run<'_>) -> Result<(), Box<Divergen
     divergence.map_or(Ok(()), Err)
 }
 
-/// Like [`compare`], but `process` makes the repetition in a fresh process.
+/// Like [`compare`], but `process` executes the repetition in a fresh process.
 ///
 /// # Errors
 ///
@@ -43,12 +43,12 @@ pub(crate) fn compare_with_process<E>(
     Comparison { environment: "in a process of its own", run, there: &there }.of(first)
 }
 
-/// Compares runs that are made here with runs that are made in another environment.
+/// Compares runs that are executed here with runs that are executed in another environment.
 struct Comparison<'a, E> {
     /// Describes the other environment.
     environment: &'static str,
     run: &'a Run<'a>,
-    /// Makes the run at the other environment. The first argument is the number of the attempt, from 0.
+    /// Executes the run in the other environment. The first argument is the number of the attempt, from 0.
     there: &'a dyn Fn(u64, Keep) -> Result<Witness, E>,
 }
 

@@ -8,7 +8,7 @@ use crate::random::stream::Stream;
 pub(super) struct Combinations {
     /// For each value of each variable, the number of its uses.
     uses: Vec<Vec<u64>>,
-    /// Those that this round has not had, each with the indices of its values.
+    /// The combinations that this round has not used yet, each as the indices of its values.
     left: Vec<Vec<usize>>,
     random: Stream,
 }

@@ -186,7 +186,7 @@ impl Campaign<'_> {
         self.run_crash_points()
     }
 
-    /// That run is the measure of the work. It counts as a run of the search only if it has a failure, known or not.
+    /// The run without faults is the work baseline. It counts as a run of the search only if it has a failure, known or not.
     fn take_without_faults(&mut self, mut outcome: Outcome) -> ControlFlow<()> {
         self.report.work.baseline = outcome.report.work.take();
         for (cause, message) in std::mem::take(&mut outcome.report.diagnostics.warnings) {

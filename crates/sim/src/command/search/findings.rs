@@ -25,7 +25,7 @@ use crate::scenario::supervisor::evidence::{Doubt, Evidence};
 /// The results of a search.
 #[derive(Debug, Default)]
 pub struct Findings {
-    /// That of the test, if it had a run.
+    /// The kind of the test, if it had a run.
     pub kind: TestKind,
     /// Whether a failure counts. That of a system that never works does not.
     pub has_failed: bool,

@@ -89,7 +89,7 @@ pub struct Pace<'a> {
     pub unserved_ports: &'a [u16],
     /// The real time of the run without faults.
     pub full_time: Duration,
-    /// That of the trials of short runs, if the search has such runs.
+    /// The real time of the trials of short runs, if the search has such runs.
     pub short_time: Option<Duration>,
     /// Whether most runs skip the start-up of a test runner.
     pub skips_start_up: bool,

@@ -76,7 +76,7 @@ pub(super) struct Cached {
     /// Bytes that were replaced since the sector was read from the medium. If there are gaps between them, some are
     /// missing here.
     written: Range<usize>,
-    /// That of `bytes`, once an enumeration of crashes has needed it.
+    /// The hash of `bytes`, once an enumeration of crashes has needed it.
     hash: OnceLock<u64>,
 }
 

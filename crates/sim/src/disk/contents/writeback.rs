@@ -23,7 +23,7 @@ pub(super) struct LoggedWrite {
     number: u64,
     len: u64,
     sectors: Range<u64>,
-    /// Those of the sectors that were cached.
+    /// The cache entries that `sectors` had before the write.
     replaced: Vec<Cached>,
 }
 

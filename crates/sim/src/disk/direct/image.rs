@@ -19,7 +19,7 @@ pub struct DiskImage {
     tree: Arc<Tree>,
     /// Shows in a replay line whether the image has changed.
     digest: u64,
-    /// Those of the run that the image is from, if it kept its faults.
+    /// The losses of the run that the image is from, if that run kept its faults.
     pub(crate) losses: Arc<[Loss]>,
 }
 

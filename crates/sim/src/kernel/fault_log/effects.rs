@@ -28,7 +28,7 @@ pub enum Effect {
 }
 
 impl Effect {
-    /// Those that a file need not ask for.
+    /// The effects that a Compose file need not ask for.
     pub const OF_PRESETS: &[Self] = &[
         Self::Crash,
         Self::PowerCut,

@@ -25,7 +25,7 @@ pub(crate) enum Outage {
 }
 
 impl<E> Kernel<E> {
-    /// Those of one kind at one instant count once, such as a power cut of several servers.
+    /// Outages of one kind at one instant count once, such as a power cut of several servers.
     pub(crate) fn count_outage(&mut self, kind: Effect) {
         let (outages, this) = (&mut self.faults.outages, (self.now, kind));
         outages.count += usize::from(outages.last.replace(this) != Some(this));

@@ -25,7 +25,7 @@ pub(crate) struct Marks {
     pub(crate) seen: Vec<Mark>,
     /// Whether the run has reached its branch point.
     pub(crate) has_branched: bool,
-    /// That of the last mark.
+    /// The position of the last mark.
     pub(crate) position: u64,
 }
 

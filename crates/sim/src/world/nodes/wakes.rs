@@ -15,7 +15,7 @@ pub(crate) struct Wakes {
 /// The events of one site between two [marks](super::marks).
 #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Period {
-    /// That of the earlier mark, or 0.
+    /// The position of the earlier mark, or 0.
     pub(crate) position: u64,
     /// The number of the first event, among those of all sites.
     pub(crate) serial: u64,

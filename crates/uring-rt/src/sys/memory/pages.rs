@@ -29,7 +29,7 @@ impl Pages {
     ///
     /// # Errors
     ///
-    /// Those of `mmap`.
+    /// The errors of `mmap` and `madvise`.
     ///
     /// # Panics
     ///
@@ -44,7 +44,7 @@ impl Pages {
     ///
     /// # Errors
     ///
-    /// Those of `mmap`.
+    /// The errors of `mmap` and `madvise`.
     pub(crate) fn wiped_on_fork() -> io::Result<Self> {
         let this = Self::map(PAGE_BYTES, PageSize::Usual)?;
         this.advise(libc::MADV_WIPEONFORK)?;

@@ -16,7 +16,7 @@ pub(crate) struct Arena {
 impl Arena {
     /// # Errors
     ///
-    /// Those of `mmap`, and [`OutOfMemory`](io::ErrorKind::OutOfMemory) if the buffers exceed the address space.
+    /// The errors of `mmap` and `madvise`. [`OutOfMemory`](io::ErrorKind::OutOfMemory) if the buffers exceed the address space.
     ///
     /// # Panics
     ///

@@ -37,7 +37,7 @@ impl DmaArena {
     ///
     /// # Errors
     ///
-    /// Those of `mmap`.
+    /// The errors of `mmap` and `madvise`.
     ///
     /// # Panics
     ///

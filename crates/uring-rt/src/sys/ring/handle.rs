@@ -28,7 +28,7 @@ impl RingHandle {
     ///
     /// # Safety
     ///
-    /// That of [`Ring::push`].
+    /// The requirements of [`Ring::push`] apply.
     #[inline]
     pub(crate) unsafe fn push(&mut self, sqe: Sqe) -> Result<(), Full> {
         // SAFETY: guaranteed by the caller.

@@ -55,7 +55,7 @@ impl KernelRing {
     ///
     /// # Errors
     ///
-    /// Those of `io_uring_setup`.
+    /// The errors of `io_uring_setup`.
     pub(crate) fn new(entries: u32, mode: CompletionMode, choices: &mut Vec<Choice>) -> io::Result<Self> {
         Self::build(entries, Kind::Interrupting(mode), choices)
     }
@@ -65,7 +65,7 @@ impl KernelRing {
     ///
     /// # Errors
     ///
-    /// Those of `io_uring_setup`.
+    /// The errors of `io_uring_setup`.
     pub(crate) fn new_polled(entries: u32) -> io::Result<Self> {
         Self::build(entries, Kind::Polled, &mut Vec::new())
     }

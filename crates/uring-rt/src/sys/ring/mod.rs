@@ -46,7 +46,7 @@ pub(crate) trait Ring {
     ///
     /// # Errors
     ///
-    /// Those of `io_uring_enter`. After a [harmless](is_retryable) error, reap completions and call again. Some
+    /// The errors of `io_uring_enter`. After a [harmless](is_retryable) error, reap completions and call again. Some
     /// submissions may have been taken already.
     fn enter(&mut self, wait: Wait) -> io::Result<()>;
 

@@ -42,7 +42,7 @@ pub(super) enum Method {
 type Calls = &'static [(&'static str, &'static [Parameter])];
 
 pub(super) enum Parameter {
-    /// That of an exported variable.
+    /// The address of the exported variable with this symbol.
     Address(&'static str),
     /// See [`Argument`].
     Result(usize),

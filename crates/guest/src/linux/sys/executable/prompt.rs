@@ -15,7 +15,7 @@ use crate::linux::sys::machine::context;
 thread_local! {
     /// The address of the signal frame. Only one thread makes calls at a time.
     static FRAME: Cell<u64> = const { Cell::new(0) };
-    /// That of the scratch memory below the frame.
+    /// The address of the scratch memory below the frame.
     static SCRATCH: Cell<u64> = const { Cell::new(0) };
 }
 

@@ -14,7 +14,7 @@ use crate::world::nodes::code_sites::SitesSeen;
 /// The clusters of a store, of a replicated store, and of an application whose other services call the last one.
 const SYSTEMS: [&[&[u32]]; 3] = [&[&[0]], &[&[0, 1, 2]], &[&[0], &[1], &[2]]];
 
-/// That of the command, for a system with rare steps.
+/// The schedule that the command uses, for a system with rare steps.
 fn schedule(clusters: &[&[u32]], master_seed: u64) -> Schedule {
     let lengths = Lengths::only(Some(Duration::from_secs(10)));
     let mut schedule =

@@ -22,7 +22,7 @@ pub(super) struct Beginnings {
     first_start: u64,
 }
 
-/// That of one run.
+/// The beginning of one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Beginning {
     pub(super) outline: Outline,
@@ -57,7 +57,7 @@ impl Beginnings {
         [self.points, early, None].map(|points| Self { points, ..self })
     }
 
-    /// That of most runs, after `made` runs.
+    /// The beginning of most runs, after `made` runs.
     pub(super) fn main(&self, purpose: Purpose, made: usize) -> Beginning {
         let start = match purpose {
             Purpose::Recheck { has_several_starts: false } => self.saved.start,
@@ -67,13 +67,13 @@ impl Beginnings {
         Beginning { outline: Outline { start: point.and(start), point, ..self.saved }, is_evidence: true }
     }
 
-    /// That of the probe which follows `probes` others, and `made` runs in all.
+    /// The beginning of the probe that follows `probes` other probes, and `made` runs in all.
     pub(super) fn of_probe(&self, purpose: Purpose, probes: usize, made: usize) -> Beginning {
         let chosen = self.ever_earlier()[[0, 0, 1, 0, 2][probes % 5]];
         Beginning { is_evidence: false, ..chosen.main(purpose, made) }
     }
 
-    /// That of the run which follows `drawn` runs that are no probes, and `made` in all.
+    /// The beginning of the run that follows `drawn` runs that are not probes, and `made` runs in all.
     pub(super) fn of_run(&self, purpose: Purpose, drawn: usize, made: usize) -> Beginning {
         let [_, early, whole] = self.ever_earlier();
         let chosen = match (purpose, drawn % 12) {

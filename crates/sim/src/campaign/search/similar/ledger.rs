@@ -21,7 +21,7 @@ pub(super) struct Entry {
     number: usize,
     /// Its shared start, if it had one.
     start: Option<u64>,
-    /// Those of its failures that are not known.
+    /// The causes of the run's failures, except for known failures.
     pub(super) causes: Vec<String>,
     /// The messages of its known failures, without their values.
     pub(super) known: Vec<String>,

@@ -36,7 +36,7 @@ pub(super) struct Sampler<'a> {
     probes: usize,
     pub(super) purpose: Purpose,
     beginnings: Beginnings,
-    /// That of the run that is being drawn.
+    /// The beginning of the run that is being drawn.
     beginning: Beginning,
     /// By branch point. A compiler moves code sites, so a sample surveys a changed program again.
     pub(super) sites: BTreeMap<Option<u64>, SiteCorpus>,

@@ -145,7 +145,7 @@ pub(in crate::disk) struct Recorder {
     paths: BTreeMap<u32, PathBuf>,
     fill: Option<Fill>,
     used_blocks: u64,
-    /// Those of the current call.
+    /// The number of blocks that the current call needs.
     needed_blocks: u64,
     written_bytes: usize,
     output: [usize; 2],

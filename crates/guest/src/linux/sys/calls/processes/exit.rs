@@ -110,7 +110,7 @@ fn wait_for_child(selector: Selector, options: Flags) -> Result<Option<(u32, Cha
             return Ok(found);
         }
         if options.has(libc::WNOHANG) {
-            // A program may look again and again.
+            // The caller may poll in a loop, so count this call as idle.
             process::note_idle_call();
             return Ok(None);
         }

@@ -227,7 +227,7 @@ impl Clock {
 struct Setup {
     kind: Kind,
     place: Place,
-    /// Those of the client and the server. A stream's client does not bind its own.
+    /// The addresses of the client and the server. A stream's client does not bind its own.
     addresses: [SocketAddrAny; 2],
     /// On Linux, sockets that receive nothing, and keep other programs from the ports.
     _holders: Vec<OwnedFd>,
