@@ -28,6 +28,7 @@ mod payload;
 mod report;
 mod rows;
 mod run;
+mod steady;
 mod worker;
 
 /// Result with any error.
@@ -45,6 +46,8 @@ enum Command {
     /// Run rows of the write-ahead log comparison and print their tables.
     #[command(after_help = EXAMPLES)]
     Wal(WalArgs),
+    /// Append to logs that rotate and prune all the time, compared with raft-engine and a bare direct write.
+    Steady(steady::SteadyArgs),
     /// List the rows, each with its engines and its baseline.
     Rows,
     /// Load the example durable-kv and Redis with redis-benchmark.
@@ -115,6 +118,7 @@ pub(crate) struct OneArgs {
 fn main() -> ExitCode {
     let outcome = match Cli::parse().command {
         Command::Wal(args) => run::run(&args),
+        Command::Steady(args) => steady::run(&args),
         Command::Rows => {
             rows::print();
             Ok(())

@@ -15,7 +15,7 @@ mod baseline_threads;
 mod okaywal;
 mod ours;
 mod ours_tasks;
-mod raft_engine;
+pub(crate) mod raft_engine;
 pub(crate) mod walrus;
 
 use self::ours::Grouping;

@@ -92,7 +92,7 @@ fn region_of(writer: usize) -> u64 {
 }
 
 #[derive(Clone)]
-struct Payload;
+pub(crate) struct Payload;
 
 impl MessageExt for Payload {
     type Entry = BytesValue;

@@ -95,6 +95,24 @@ pub enum Op {
         /// The file to close.
         file: FileName,
     },
+    // Only a disk with `Disk::has_block_ops` gets the further operations.
+    /// Write `buf[start..]` at `offset`, and make these bytes durable. Their address, offset and length are multiples of
+    /// 4096. All earlier writes to the file are durable already.
+    #[doc(hidden)]
+    WriteBlocks { file: FileName, offset: u64, buf: Vec<u8>, start: usize },
+    /// Write `len` zeros from `offset` on.
+    #[doc(hidden)]
+    FillZeros { file: FileName, offset: u64, len: u64 },
+    /// Extend the file to `len`, and reserve its space. The new bytes read as zeros.
+    #[doc(hidden)]
+    Allocate { file: FileName, len: u64 },
+    /// Rename the pruned segment to [`FileName::Free`]. The outcome is its length. Fail, under either name, if the file
+    /// must not be overwritten: it has a reader, a mapping or another link. Fail with `StorageFull` if space is scarce.
+    #[doc(hidden)]
+    Recycle { id: SegmentId },
+    /// Rename an open file, which stays open. That is durable after the next [`Op::SyncDir`].
+    #[doc(hidden)]
+    Rename { from: FileName, to: FileName },
 }
 
 impl Op {
@@ -103,7 +121,12 @@ impl Op {
         match self {
             Self::CreateDir | Self::SyncParent | Self::SyncDir | Self::List { .. } => None,
             Self::Lock => Some(FileName::Lock),
+            Self::Recycle { id } => Some(FileName::Segment(*id)),
             Self::Open { file }
+            | Self::WriteBlocks { file, .. }
+            | Self::FillZeros { file, .. }
+            | Self::Allocate { file, .. }
+            | Self::Rename { from: file, .. }
             | Self::Create { file }
             | Self::ReadAt { file, .. }
             | Self::WriteAt { file, .. }
@@ -126,8 +149,10 @@ impl Op {
             Self::Open { .. } => "open",
             Self::Create { .. } => "create",
             Self::ReadAt { .. } => "read",
-            Self::WriteAt { .. } => "write",
-            Self::WriteZeros { .. } => "zero-fill",
+            Self::WriteAt { .. } | Self::WriteBlocks { .. } => "write",
+            Self::WriteZeros { .. } | Self::FillZeros { .. } => "zero-fill",
+            Self::Allocate { .. } => "allocate",
+            Self::Recycle { .. } | Self::Rename { .. } => "rename",
             Self::SyncData { .. } => "sync",
             Self::SetLen { .. } => "trim",
             Self::Remove { .. } => "remove",
@@ -150,6 +175,9 @@ pub enum FileName {
     /// `seg-<20 digits>.wal.idx`: the sidecar of a segment, a cache of its entries' offsets. If it is missing or wrong,
     /// readers scan the segment instead.
     Sidecar(SegmentId),
+    /// `free-<20 digits>`: the file of this pruned segment, which a later segment will overwrite. A close and an open
+    /// remove it.
+    Free(SegmentId),
 }
 
 impl FileName {
@@ -162,15 +190,16 @@ impl FileName {
             "wal.meta" => return Some(Self::Meta),
             _ => {}
         }
-        let rest = name.strip_prefix("seg-")?;
+        let (prefix, rest) = name.split_once('-')?;
         let (digits, suffix) = rest.split_at_checked(20)?;
         if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
         let id = SegmentId::new(digits.parse().ok()?);
-        match suffix {
-            ".wal" => Some(Self::Segment(id)),
-            ".wal.idx" => Some(Self::Sidecar(id)),
+        match (prefix, suffix) {
+            ("seg", ".wal") => Some(Self::Segment(id)),
+            ("seg", ".wal.idx") => Some(Self::Sidecar(id)),
+            ("free", "") => Some(Self::Free(id)),
             _ => None,
         }
     }
@@ -183,6 +212,7 @@ impl fmt::Display for FileName {
             Self::Meta => f.write_str("wal.meta"),
             Self::Segment(id) => write!(f, "seg-{:020}.wal", id.get()),
             Self::Sidecar(id) => write!(f, "seg-{:020}.wal.idx", id.get()),
+            Self::Free(id) => write!(f, "free-{:020}", id.get()),
         }
     }
 }
@@ -262,7 +292,12 @@ mod tests {
 
     #[test]
     fn each_file_has_one_name() {
-        for file in [FileName::Lock, FileName::Meta, FileName::Segment(SegmentId::new(12))] {
+        for file in [
+            FileName::Lock,
+            FileName::Meta,
+            FileName::Segment(SegmentId::new(12)),
+            FileName::Free(SegmentId::new(3)),
+        ] {
             assert_eq!(FileName::parse(&file.to_string()), Some(file));
         }
         let sidecar = FileName::Sidecar(SegmentId::new(u64::MAX));

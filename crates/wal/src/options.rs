@@ -66,8 +66,8 @@ pub struct Options {
     /// Either way, the work starts when the current segment is half full, and needs disk space for one more segment.
     /// Closing the log removes the file. With the thread, the order of disk operations depends on the scheduler.
     ///
-    /// The option has an effect only under [`CommitPolicy::StrictSync`] and [`CommitPolicy::Group`]. Under the other
-    /// policies, a new segment is a sparse file, which takes no time to create.
+    /// The option has an effect only under [`CommitPolicy::StrictSync`] and [`CommitPolicy::Group`], while the log grows
+    /// in small groups. In all other cases, a new segment is a pruned file or has no zeros, and takes no time to create.
     pub prepares_segments: bool,
     /// A callback for slow syncs. Default: `None`. [`AsyncWal`](crate::AsyncWal) has no clock and ignores this option.
     pub slow_sync: Option<SlowSync>,

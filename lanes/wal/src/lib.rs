@@ -11,6 +11,7 @@ mod history;
 mod image;
 mod layout;
 mod raft;
+mod recycling;
 mod sevendb;
 mod snapshot;
 mod torn;
@@ -38,6 +39,7 @@ pub const LANES: &[&dyn Lane] = &[
     &layout::SIDECAR_CORRUPTION,
     &raft::CONFLICT_TRUNCATION,
     &raft::HARD_STATE_ACROSS_PRUNE,
+    &recycling::RECYCLING,
     &sevendb::NO_APP_CRC,
     &sevendb::PRUNE,
     &sevendb::REOPEN_CONTINUE,

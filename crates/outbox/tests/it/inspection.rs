@@ -48,6 +48,10 @@ async fn a_skip_passes_only_corrupt_events_and_only_for_its_subscriber() {
     let orders = outbox.topic("orders");
     publish(&outbox, "orders", 101..=106).await;
     orders.subscribe("other").await.unwrap();
+    // The log serves its newest 4 MiB from memory.
+    for _ in 0..10 {
+        outbox.publish_batch([("filler", vec![0; 500 << 10])], None).await.unwrap();
+    }
     for payload in [b"   103", b"   104", b"   106"] {
         flip_bit(directory.path(), payload);
     }

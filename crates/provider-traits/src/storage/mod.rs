@@ -463,12 +463,20 @@ pub struct OpenOptions {
     creation: Creation,
     direct: bool,
     append: bool,
+    synchronous: bool,
     mode: u32,
 }
 
 impl OpenOptions {
     const fn new(access: Access) -> Self {
-        Self { access, creation: Creation::Never, direct: false, append: false, mode: 0o666 }
+        Self {
+            access,
+            creation: Creation::Never,
+            direct: false,
+            append: false,
+            synchronous: false,
+            mode: 0o666,
+        }
     }
 
     /// Opens for reading. The file must exist.
@@ -500,6 +508,13 @@ impl OpenOptions {
     /// Bypasses the page cache. Buffers, offsets and lengths must then satisfy [`File::alignment`].
     pub const fn direct(self) -> Self {
         Self { direct: true, ..self }
+    }
+
+    /// Declares that the file is written only with [`File::write_all_and_sync`], and that each such call needs to make
+    /// only its own bytes durable. uring-rt then opens it with `O_DSYNC`, so that the call is one operation. Other
+    /// providers may ignore this.
+    pub const fn synchronous(self) -> Self {
+        Self { synchronous: true, ..self }
     }
 
     /// Appends each write to the end of the file, and ignores the write's offset. Several processes can append to one
@@ -536,6 +551,11 @@ impl OpenOptions {
     /// Whether I/O bypasses the page cache.
     pub const fn is_direct(self) -> bool {
         self.direct
+    }
+
+    /// Whether [`Self::synchronous`] is set.
+    pub const fn is_synchronous(self) -> bool {
+        self.synchronous
     }
 
     /// Whether each write is appended to the end.

@@ -142,7 +142,7 @@ impl Root {
             }
         }
         #[cfg(not(target_os = "linux"))]
-        let _unused = (self, path);
+        let _ = (self, path);
         None
     }
 

@@ -678,6 +678,9 @@ impl File for UringFile {
             if let Some(error) = failure {
                 return (Err(error), buf);
             }
+            if state.options.is_synchronous() {
+                return file.write_all_at(buf, offset).await;
+            }
             let Syncs { is_in_flight, is_contended, .. } = &state.syncs;
             if len == 0 || !state.writes.is_idle() || is_in_flight.get() || is_contended.get() {
                 return file.write_all_then_sync(buf, offset).await;

@@ -459,7 +459,10 @@ fn open_flags(options: OpenOptions) -> OFlags {
     };
     let direct = if options.is_direct() { OFlags::DIRECT } else { OFlags::empty() };
     let append = if options.is_append() { OFlags::APPEND } else { OFlags::empty() };
-    access | creation | direct | append | OFlags::CLOEXEC
+    // `OFlags::DSYNC` has the bits of `O_SYNC` in some backends of rustix, which would also sync the file's times.
+    let dsync =
+        OFlags::from_bits_retain(if options.is_synchronous() { libc::O_DSYNC.cast_unsigned() } else { 0 });
+    access | creation | direct | append | dsync | OFlags::CLOEXEC
 }
 
 impl Drop for UringLock {

@@ -10,8 +10,8 @@ use std::{io, mem};
 
 use crate::blocking::closing::Closing;
 use crate::blocking::group_commit::Shared;
-use crate::blocking::preallocate;
 use crate::blocking::sync::{Mutex, Thread};
+use crate::blocking::{preallocate, reads};
 use crate::disk::Disk;
 use crate::error::ReadError;
 use crate::id::SegmentId;
@@ -107,7 +107,7 @@ impl<D: Disk> ReadSide<D> {
         }
         if span.segment.id == active && self.active.is_none() {
             let mut op = Op::Open { file: FileName::Segment(active) };
-            let outcome = self.disk.perform(&mut op);
+            let outcome = reads::read(Some(span), &mut self.disk, &mut op);
             outcome.map_err(|error| span.explain(&op, error))?;
             self.active = Some(active);
         }

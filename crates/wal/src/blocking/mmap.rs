@@ -44,7 +44,7 @@ impl Wal {
             }
             verify_whole(&span, &mut disk.reader())?;
             let name = FileName::Segment(id);
-            let map = disk.open_to_map(name).and_then(|file| {
+            let map = disk.open_to_map(id).and_then(|file| {
                 // SAFETY: the segment is sealed, and the caller guarantees that no other process changes its file.
                 unsafe { map(&file, end) }
             });

@@ -13,6 +13,7 @@ use crate::blocking::sync::MutexGuard;
 use crate::blocking::ticket::Ticket;
 use crate::blocking::truncation_chain::TruncationChain;
 use crate::disk::Disk;
+use crate::disk::mmap::advise_huge_pages;
 use crate::disk::std_fs::StdDisk;
 use crate::error::{AppendError, Failure, OpenError, SyncError};
 use crate::id::LogId;
@@ -139,7 +140,7 @@ impl<D: Disk + Send + 'static> Wal<D> {
     ///
     /// See [`OpenError`].
     pub fn open_on(mut disk: D, options: Options) -> Result<(Self, RecoveryReport), OpenError> {
-        let (log, report) = closing::retry_while_locked(options, |options| {
+        let (mut log, report) = closing::retry_while_locked(options, |options| {
             let mut opening = Opening::new(options)?;
             while let Some(mut op) = opening.poll_op() {
                 let outcome = disk.perform(&mut op);
@@ -147,6 +148,9 @@ impl<D: Disk + Send + 'static> Wal<D> {
             }
             opening.finish()
         })?;
+        if disk.has_block_ops() {
+            log.use_block_ops(advise_huge_pages);
+        }
         let needs_thread = matches!(log.options().commit, CommitPolicy::Interval(_));
         let prepares_segments = log.prepares_segments();
         let inner = Arc::new(WalInner::new(log, disk));

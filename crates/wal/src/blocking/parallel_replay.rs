@@ -35,7 +35,8 @@ impl<D: Disk + Send> Wal<D> {
         mut visit: impl FnMut(EntryRef<'_>) -> ControlFlow<B>,
     ) -> Result<ControlFlow<B>, ReadError> {
         let (spans, _) = self.spans_from(|log| log.start_of(from))?;
-        let spans: Vec<Span> = spans.collect();
+        // A verified chunk must be the one of the last read.
+        let spans: Vec<Span> = spans.map(|span| Span { tail: None, ..span }).collect();
         let files = self.inner.new_disk();
         let pool = Pool::new(spans.len(), threads.get().saturating_mul(BYTES_AHEAD_PER_THREAD));
         std::thread::scope(|scope| {

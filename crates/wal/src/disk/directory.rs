@@ -40,6 +40,30 @@ impl Directory {
         })
     }
 
+    /// Opens an existing file for writes that bypass the page cache, and that return only when they are durable.
+    pub(crate) fn open_direct(&self, name: &str) -> io::Result<File> {
+        // `OFlags::DSYNC` has the bits of `O_SYNC` in some backends of rustix, which would also sync the file's times.
+        #[cfg(all(target_os = "linux", any(target_arch = "x86_64", target_arch = "aarch64")))]
+        return self.open_with(name, OFlags::RDWR | OFlags::DIRECT | OFlags::from_bits_retain(0o10000));
+        #[cfg(not(all(target_os = "linux", any(target_arch = "x86_64", target_arch = "aarch64"))))]
+        {
+            let _ = (self, name);
+            Err(io::ErrorKind::Unsupported.into())
+        }
+    }
+
+    pub(crate) fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        Ok(retry(|| rustix::fs::renameat(&*self.0, from, &*self.0, to))?)
+    }
+
+    /// Fails with `NotFound` if the directory has no entry `name`.
+    pub(crate) fn check_exists(&self, name: &str) -> io::Result<()> {
+        match rustix::fs::accessat(&*self.0, name, Access::EXISTS, AtFlags::empty()) {
+            Err(Errno::NOENT) => Err(io::ErrorKind::NotFound.into()),
+            _ => Ok(()),
+        }
+    }
+
     /// Opens a file, or creates it.
     pub(crate) fn open_or_create(&self, name: &str) -> io::Result<File> {
         self.open_with(name, OFlags::RDWR | OFlags::CREATE)

@@ -32,6 +32,16 @@ impl NameCheck {
         }
     }
 
+    /// Whether a write up to `end` would give a truncated file its length back. The check must then precede it, too.
+    pub(super) fn is_hidden_by(&self, end: u64) -> bool {
+        end >= self.len_min
+    }
+
+    /// Whether `found` describes the same file.
+    pub(super) fn is_of(&self, found: &Metadata) -> bool {
+        found.id == self.id
+    }
+
     /// Whether the lookup of the name shows that all is well. If not, [`Self::verify`] decides.
     pub(super) fn is_intact(&self, of_name: &io::Result<Metadata>) -> bool {
         let is_same =
@@ -77,10 +87,15 @@ pub(super) fn look_up(directory: impl AsFd, name: &CStr) -> io::Result<Metadata>
     if let Some(found) = statx(&directory, name, AtFlags::empty()) {
         return Ok(found);
     }
-    let stat = rustix::fs::statat(directory, name, AtFlags::empty())?;
-    // The type of the count differs between platforms.
+    Ok(of_stat(&rustix::fs::statat(directory, name, AtFlags::empty())?))
+}
+
+pub(super) fn of_stat(stat: &rustix::fs::Stat) -> Metadata {
+    // The types of the count and of the mode differ between platforms.
     let links = u64::try_from(u128::from(stat.st_nlink)).unwrap_or(u64::MAX);
-    Ok(metadata(stat.st_ino, stat.st_size.unsigned_abs(), links))
+    let mut found = metadata(stat.st_ino, stat.st_size.unsigned_abs(), links);
+    found.mode = u32::try_from(u64::from(stat.st_mode) & 0o7777).ok();
+    found
 }
 
 /// The link count of an open file. Like [`look_up`], this avoids a query of its times.

@@ -32,6 +32,17 @@ pub(crate) unsafe fn map(file: &File, end: usize) -> io::Result<Mmap> {
     unsafe { MmapOptions::new().len(end).map(file) }
 }
 
+/// Asks Linux to back `memory`, which begins at a page boundary, with huge pages. A refusal only costs speed.
+pub(crate) fn advise_huge_pages(memory: &mut [u8]) {
+    #[cfg(all(target_os = "linux", not(miri)))]
+    // SAFETY: the memory is borrowed, and this advice changes neither its content nor its protection.
+    let _refused = unsafe {
+        rustix::mm::madvise(memory.as_mut_ptr().cast(), memory.len(), rustix::mm::Advice::LinuxHugepage)
+    };
+    #[cfg(not(all(target_os = "linux", not(miri))))]
+    let _ = memory;
+}
+
 /// The mapped segments of one log.
 #[derive(Debug, Default)]
 pub(crate) struct Maps(Mutex<BTreeMap<SegmentId, Bytes>>);

@@ -1,5 +1,6 @@
 //! Drivers that perform operations on files: over `std`, over a storage provider, and read-only.
 
+mod blocks;
 pub(crate) mod directory;
 #[expect(unsafe_code, reason = "only the kernel and the C library know when the process forks or exits")]
 pub(crate) mod fork_mark;
@@ -46,6 +47,12 @@ pub trait Disk {
     /// instead of reading the file.
     fn in_memory(&self, _segment: SegmentId) -> Option<Bytes> {
         None
+    }
+
+    /// Whether this disk performs the hidden variants of [`Op`], with which a log writes directly and recycles files.
+    #[doc(hidden)]
+    fn has_block_ops(&self) -> bool {
+        false
     }
 }
 

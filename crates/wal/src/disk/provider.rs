@@ -4,20 +4,23 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::task::Poll;
 
 use samestep_provider_traits::{File, IoBufMut, Metadata, NewEntry, OpenOptions, StorageProvider};
 
+use crate::disk::blocks::Direct;
 use crate::disk::directory::PRIVATE_MODE;
 use crate::disk::links::NameCheck;
 use crate::disk::owner::OwnerProcess;
 use crate::disk::shared_files::{SharedFile, SharedFiles};
 use crate::error::Failure;
-use crate::format::to_usize;
-use crate::op::{DiskError, FileName, Op, ZERO_WRITE_BYTES};
+use crate::op::{DiskError, FileName, Op};
+
+mod blocks;
 
 /// One directory of a provider's storage.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent of each other")]
 pub(crate) struct ProviderDisk<S: StorageProvider> {
     storage: S,
     dir: PathBuf,
@@ -27,17 +30,24 @@ pub(crate) struct ProviderDisk<S: StorageProvider> {
     is_reader: bool,
     /// Those of the file `LOCK` and of the directory.
     locks: Vec<S::Lock>,
+    /// Exists while this handle holds the locks.
+    locked: Option<Rc<()>>,
+    /// The log's `locked`. Once that is gone, another log may recycle the files that a reader has open.
+    lock_of_log: Weak<()>,
     owner: OwnerProcess,
     is_read_only: bool,
     /// The log may be created, so the directory may be empty.
     may_create: bool,
-    /// Maximum size of one write of zeros.
-    zero_write_bytes: u64,
+    /// The source of direct writes of zeros.
+    zeros: Vec<u8>,
+    /// The provider has no direct I/O here.
+    refuses_direct: bool,
 }
 
 struct Handle<F> {
     file: F,
     role: Role<F>,
+    direct: Direct<F>,
 }
 
 enum Role<F> {
@@ -63,7 +73,10 @@ impl<S: StorageProvider> ProviderDisk<S> {
             owner,
             is_read_only: false,
             may_create: false,
-            zero_write_bytes: ZEROS_BYTES,
+            zeros: Vec::new(),
+            refuses_direct: false,
+            locked: None,
+            lock_of_log: Weak::new(),
         }
     }
 
@@ -72,15 +85,10 @@ impl<S: StorageProvider> ProviderDisk<S> {
         Self { is_read_only: true, ..self }
     }
 
-    /// Writes zeros in parts of [`ZERO_WRITE_BYTES`], which makes later writes and syncs faster.
-    pub(crate) fn with_small_zero_writes(self) -> Self {
-        Self { zero_write_bytes: ZERO_WRITE_BYTES, ..self }
-    }
-
     /// Another handle to the same directory, without open files and without the lock.
     pub(crate) fn reader(&self) -> Self {
         let disk = Self::of(self.storage.clone(), self.dir.clone(), self.owner, Rc::clone(&self.shared));
-        Self { is_reader: true, is_read_only: true, ..disk }
+        Self { is_reader: true, is_read_only: true, lock_of_log: Weak::clone(&self.lock_of_log), ..disk }
     }
 
     /// The first step of each public call, which may end without any I/O. Yields once if the task's budget is spent.
@@ -121,7 +129,12 @@ impl<S: StorageProvider> ProviderDisk<S> {
         }
         match op {
             Op::ReadAt { file, offset, buf } => {
-                let (buf, outcome) = self.read_at(file, offset, buf).await;
+                let (buf, mut outcome) = self.read_at(file, offset, buf).await;
+                if self.is_reader && self.lock_of_log.strong_count() == 0 {
+                    let missing = self.storage.look_up(&self.path(file)).await.err();
+                    outcome =
+                        missing.filter(|error| error.kind() == io::ErrorKind::NotFound).map_or(outcome, Err);
+                }
                 (Op::ReadAt { file, offset, buf }, outcome)
             }
             Op::WriteAt { file, offset, buf } => {
@@ -131,6 +144,10 @@ impl<S: StorageProvider> ProviderDisk<S> {
                 let (outcome, buf) = handle.write_all_at(buf, offset).await;
                 let outcome = outcome.map(|()| buf.len() as u64);
                 (Op::WriteAt { file, offset, buf }, outcome)
+            }
+            Op::WriteBlocks { file, offset, buf, start } => {
+                let (outcome, buf) = self.write_blocks(file, offset, buf, start).await;
+                (Op::WriteBlocks { file, offset, buf, start }, outcome.map(|()| 0))
             }
             Op::List { .. } => match self.storage.list(&self.dir).await {
                 Ok(found) => {
@@ -178,7 +195,10 @@ impl<S: StorageProvider> ProviderDisk<S> {
                     async { opened.await.map(|(handle, found)| (handle, found.len)) }
                 });
                 let (handle, len) = shared.opened().await?;
-                self.files.insert(*file, Handle { file: handle, role: Role::Shared(shared) });
+                self.files.insert(
+                    *file,
+                    Handle { file: handle, role: Role::Shared(shared), direct: Direct::Refused },
+                );
                 Ok(len)
             }
             Op::Open { file } if self.is_read_only => self.open(*file, OpenOptions::read_only()).await,
@@ -198,8 +218,18 @@ impl<S: StorageProvider> ProviderDisk<S> {
                 Ok(0)
             }
             Op::WriteZeros { file, len, may_be_hole: false } => {
-                self.write_zeros(*file, 0, *len).await.inspect(|_| self.expect_len(*file, *len))
+                self.fill_zeros(*file, 0..*len).await.map(|()| *len)
             }
+            Op::FillZeros { file, offset, len } => {
+                self.fill_zeros(*file, *offset..offset + len).await.map(|()| 0)
+            }
+            Op::Allocate { file, len } => {
+                self.file(*file)?.allocate(*len).await?;
+                self.expect_len(*file, *len);
+                Ok(0)
+            }
+            Op::Recycle { id } => self.recycle(*id).await,
+            Op::Rename { from, to } => self.rename(*from, *to).await.map(|()| 0),
             Op::SyncData { file } => {
                 self.file(*file)?.sync_data().await?;
                 self.verify_name(*file).await.map(|()| 0)
@@ -209,19 +239,22 @@ impl<S: StorageProvider> ProviderDisk<S> {
                 self.storage.remove(&self.path(*file)).await.map(|()| 0)
             }
             Op::Close { file: FileName::Lock } => {
+                self.locked = None;
                 self.locks.clear();
                 Ok(0)
             }
             Op::Close { file } => match self.files.remove(file) {
                 Some(Handle { role: Role::Shared(shared), .. }) if Rc::strong_count(&shared) > 1 => Ok(0),
-                Some(Handle { file, role }) => {
+                Some(Handle { file, role, direct }) => {
                     // No further reader may join a file that is being closed.
                     drop(role);
-                    file.close().await.map(|()| 0)
+                    let closed =
+                        if let Direct::Open(direct) = direct { direct.close().await } else { Ok(()) };
+                    file.close().await.and(closed).map(|()| 0)
                 }
                 None => Ok(0),
             },
-            Op::ReadAt { .. } | Op::WriteAt { .. } | Op::List { .. } => {
+            Op::ReadAt { .. } | Op::WriteAt { .. } | Op::WriteBlocks { .. } | Op::List { .. } => {
                 panic!("`perform` must handle operations with a buffer")
             }
         }
@@ -255,6 +288,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
             // Some network file systems cannot lock directories. There, only `LOCK` protects the log.
             outcome => outcome.ok().flatten(),
         };
+        self.lock_of_log = Rc::downgrade(self.locked.insert(Rc::new(())));
         self.locks = [of_file].into_iter().chain(of_directory).collect();
         Ok(())
     }
@@ -291,42 +325,13 @@ impl<S: StorageProvider> ProviderDisk<S> {
         (buf, outcome)
     }
 
-    /// Writes real zeros instead of allocating space: only then do later writes change no metadata.
-    ///
-    /// The parts of [`ZEROS_BYTES`] are in flight together. A ring then passes them to its worker at once.
-    pub(crate) async fn write_zeros(&self, file: FileName, start: u64, len: u64) -> io::Result<u64> {
-        let (handle, end, part_bytes) = (self.file(file)?, start + len, self.zero_write_bytes);
-        let write = |offset: u64| {
-            Box::pin(handle.write_all_at(vec![0; to_usize(part_bytes.min(end - offset))], offset))
-        };
-        let mut parts = (start..end).step_by(to_usize(part_bytes)).peekable();
-        let mut result = Ok(len);
-        while result.is_ok() && parts.peek().is_some() {
-            let mut writes: Vec<_> =
-                parts.by_ref().take(to_usize(ZEROS_BYTES / part_bytes)).map(write).collect();
-            // Even after an error, no write may still be in flight on return.
-            poll_fn(|cx| {
-                writes.retain_mut(|write| {
-                    let polled = write.as_mut().poll(cx);
-                    let is_pending = polled.is_pending();
-                    if let Poll::Ready((Err(error), _)) = polled {
-                        result = Err(error);
-                    }
-                    is_pending
-                });
-                if writes.is_empty() { Poll::Ready(()) } else { Poll::Pending }
-            })
-            .await;
-        }
-        result
-    }
-
     /// Opens `file` for the log itself, and returns its length.
     async fn open(&mut self, file: FileName, options: OpenOptions) -> io::Result<u64> {
         let path = self.path(file);
         let (handle, found) = open_file(self.storage.clone(), path.clone(), options).await?;
         let check = NameCheck::new(&found, &self.storage.look_up(&path).await);
-        self.files.insert(file, Handle { file: handle, role: Role::Checked(path, check) });
+        self.files
+            .insert(file, Handle { file: handle, role: Role::Checked(path, check), direct: Direct::Untried });
         Ok(found.len)
     }
 
@@ -339,7 +344,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
 
     /// Fails if the file was removed, moved away, replaced or truncated.
     async fn verify_name(&self, file: FileName) -> io::Result<()> {
-        let Some(Handle { file, role: Role::Checked(path, check) }) = self.files.get(&file) else {
+        let Some(Handle { file, role: Role::Checked(path, check), .. }) = self.files.get(&file) else {
             return Ok(());
         };
         let found = self.storage.look_up(path).await;
@@ -378,6 +383,3 @@ async fn metadata_of(file: &impl File) -> io::Result<Metadata> {
 fn not_open(file: FileName) -> io::Error {
     io::Error::other(format!("{file} is not open"))
 }
-
-/// Maximum number of zeros in flight.
-const ZEROS_BYTES: u64 = 1 << 20;

@@ -51,7 +51,12 @@ impl Disk for ReadOnlyDisk {
             Op::Open { file } => self.open(*file),
             Op::ReadAt { file, offset, buf } => {
                 let handle = self.files.get(file).ok_or_else(|| io::Error::other("the file is not open"))?;
-                read_at(handle, buf, *offset)
+                let read = read_at(handle, buf, *offset)?;
+                // Another process may have pruned the segment, and then overwritten its file.
+                if matches!(file, FileName::Segment(_)) {
+                    self.directory.get()?.check_exists(&file.to_string())?;
+                }
+                Ok(read)
             }
             Op::Close { file } => {
                 self.files.remove(file);

@@ -4,19 +4,24 @@ use std::collections::BTreeMap;
 use std::ffi::CString;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Component, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use bytes::Bytes;
 
 use crate::disk::Disk;
+use crate::disk::blocks::{Direct, parts};
 use crate::disk::directory::{Directory, DirectoryLock, LazyDirectory, create_private_with_parents};
 use crate::disk::links::{self, NameCheck};
 use crate::disk::mmap::Maps;
-use crate::format::{BLOCK_BYTES, HeaderRead, SegmentHeader};
+use crate::format::{BLOCK_BYTES, HeaderRead, SegmentHeader, to_usize};
 use crate::id::{LogId, SegmentId};
 use crate::op::{FileName, Op, ZERO_WRITE_BYTES};
+
+mod blocks;
 
 /// A [`Disk`] for one directory of a file system. Unix only.
 ///
@@ -25,10 +30,13 @@ use crate::op::{FileName, Op, ZERO_WRITE_BYTES};
 ///
 /// Durability relies on the kernel. When `fdatasync` returns, the file's data and length must be on the medium. When
 /// `fsync` of a directory returns, the names of its files must be on the medium, too.
+///
+/// On Linux, durable groups are written with `O_DIRECT` and `O_DSYNC`, if the file system accepts that. A [`Disk`] that
+/// wraps this one gets plain writes and syncs, and its log recycles no files.
 #[derive(Debug)]
 pub struct StdDisk {
     directory: LazyDirectory,
-    lock: Option<DirectoryLock>,
+    lock: Option<Lock>,
     files: BTreeMap<FileName, Handle>,
     shared: Arc<Shared>,
     /// [`Disk::reader`] has created this handle.
@@ -37,6 +45,8 @@ pub struct StdDisk {
     created: usize,
     /// The log may be created, so the directory may be empty.
     may_create: bool,
+    /// The source of direct writes of zeros.
+    zeros: Vec<u8>,
 }
 
 /// The state that a handle shares with its readers.
@@ -45,6 +55,20 @@ struct Shared {
     maps: Maps,
     /// The segments that readers have open. All readers of a segment use one descriptor.
     segments: Mutex<BTreeMap<SegmentId, Weak<File>>>,
+    /// The log holds its lock. Otherwise another one may recycle the files that these readers have open.
+    is_locked: AtomicBool,
+}
+
+#[derive(Debug)]
+struct Lock {
+    shared: Arc<Shared>,
+    _lock: DirectoryLock,
+}
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        self.shared.is_locked.store(false, Ordering::SeqCst);
+    }
 }
 
 #[derive(Debug)]
@@ -53,6 +77,7 @@ struct Handle {
     is_writable: bool,
     /// `None` for a file that a reader has opened, which is never synced.
     name: Option<(CString, NameCheck)>,
+    direct: Direct<File>,
 }
 
 impl Handle {
@@ -60,7 +85,7 @@ impl Handle {
     fn checked(directory: &Directory, name: String, file: File, is_writable: bool) -> io::Result<Self> {
         let name = CString::new(name)?;
         let check = NameCheck::new(&links::fstat(&file)?, &links::look_up(directory, &name));
-        Ok(Self { file: Arc::new(file), is_writable, name: Some((name, check)) })
+        Ok(Self { file: Arc::new(file), is_writable, name: Some((name, check)), direct: Direct::Untried })
     }
 
     /// Fails if the file was removed, moved away, replaced or truncated.
@@ -90,6 +115,7 @@ impl StdDisk {
             is_reader,
             created: 0,
             may_create: false,
+            zeros: Vec::new(),
         }
     }
 
@@ -98,9 +124,10 @@ impl StdDisk {
         &self.shared.maps
     }
 
-    /// Opens a separate, read-only descriptor for an existing file.
-    pub(crate) fn open_to_map(&mut self, file: FileName) -> io::Result<File> {
-        self.directory.get()?.open_file(&file.to_string(), false)
+    /// Opens a segment like a reader, so that it is not recycled while the result exists.
+    pub(crate) fn open_to_map(&mut self, id: SegmentId) -> io::Result<Arc<File>> {
+        self.open_shared(id)?;
+        Ok(self.files.remove(&FileName::Segment(id)).expect("the segment must be open").file)
     }
 
     fn file(&self, file: FileName) -> io::Result<&File> {
@@ -159,7 +186,8 @@ impl StdDisk {
         }
         let lock = DirectoryLock::take(directory, &FileName::Lock.to_string())?;
         directory.check_writable()?;
-        self.lock = Some(lock);
+        self.shared.is_locked.store(true, Ordering::SeqCst);
+        self.lock = Some(Lock { shared: Arc::clone(&self.shared), _lock: lock });
         Ok(0)
     }
 
@@ -179,7 +207,10 @@ impl StdDisk {
             let handle = Handle::checked(directory, name, opened, is_writable)?;
             (handle.name.as_ref().map_or(0, |(_, check)| check.len_min), handle)
         } else {
-            (opened.metadata()?.len(), Handle { file: Arc::new(opened), is_writable, name: None })
+            (
+                opened.metadata()?.len(),
+                Handle { file: Arc::new(opened), is_writable, name: None, direct: Direct::Refused },
+            )
         };
         self.files.insert(file, handle);
         Ok(len)
@@ -198,7 +229,10 @@ impl StdDisk {
         };
         drop(segments);
         let len = links::len(&file)?;
-        self.files.insert(FileName::Segment(id), Handle { file, is_writable: false, name: None });
+        self.files.insert(
+            FileName::Segment(id),
+            Handle { file, is_writable: false, name: None, direct: Direct::Refused },
+        );
         Ok(len)
     }
 
@@ -208,9 +242,8 @@ impl StdDisk {
         let (directory, name) = (self.directory.get()?, file.to_string());
         let handle = match directory.create_new(&name) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                if matches!(file, FileName::Segment(_)) && is_segment(&directory.open_file(&name, false)?)? {
-                    let reason = "the segment already exists, so another process writes to this log: stop that process";
-                    return Err(io::Error::new(io::ErrorKind::AlreadyExists, reason));
+                if matches!(file, FileName::Segment(_)) {
+                    check_no_segment(&directory.open_file(&name, false)?)?;
                 }
                 directory.remove(&name)?;
                 directory.create_new(&name)?
@@ -239,17 +272,11 @@ impl StdDisk {
         Ok(read as u64)
     }
 
-    fn write_zeros(&self, file: FileName, len: u64) -> io::Result<u64> {
+    /// Writes zeros through the page cache.
+    fn write_zeros(&self, file: FileName, range: Range<u64>) -> io::Result<()> {
         let file = self.file_to_write(file)?;
-        let step = len.min(ZERO_WRITE_BYTES);
-        let zeros = vec![0; usize::try_from(step).map_err(io::Error::other)?];
-        let mut offset = 0;
-        while offset < len {
-            let bytes = step.min(len - offset);
-            file.write_all_at(&zeros[..usize::try_from(bytes).map_err(io::Error::other)?], offset)?;
-            offset += bytes;
-        }
-        Ok(len)
+        let zeros = vec![0; to_usize(ZERO_WRITE_BYTES.min(range.end - range.start))];
+        parts(range, ZERO_WRITE_BYTES).try_for_each(|(offset, len)| file.write_all_at(&zeros[..len], offset))
     }
 
     /// Makes later syncs of the file fail if it is shorter than `len`.
@@ -278,7 +305,13 @@ impl Disk for StdDisk {
             }
             Op::Open { file } => self.open(*file),
             Op::Create { file } => self.create(*file),
-            Op::ReadAt { file, offset, buf } => self.read_at(*file, *offset, buf),
+            Op::ReadAt { file, offset, buf } => {
+                let read = self.read_at(*file, *offset, buf)?;
+                if self.is_reader && !self.shared.is_locked.load(Ordering::SeqCst) {
+                    self.directory.get()?.check_exists(&file.to_string())?;
+                }
+                Ok(read)
+            }
             Op::WriteAt { file, offset, buf } => {
                 self.file_to_write(*file)?.write_all_at(buf, *offset).map(|()| buf.len() as u64)
             }
@@ -290,8 +323,19 @@ impl Disk for StdDisk {
                 Ok(0)
             }
             Op::WriteZeros { file, len, may_be_hole: false } => {
-                self.write_zeros(*file, *len).inspect(|_| self.expect_len(*file, *len))
+                self.write_zeros(*file, 0..*len)?;
+                self.expect_len(*file, *len);
+                Ok(*len)
             }
+            Op::WriteBlocks { file, offset, buf, start } => {
+                self.write_blocks(*file, *offset, &buf[*start..]).map(|()| 0)
+            }
+            Op::FillZeros { file, offset, len } => {
+                self.fill_zeros(*file, *offset..*offset + *len).map(|()| 0)
+            }
+            Op::Allocate { file, len } => self.allocate(*file, *len).map(|()| 0),
+            Op::Recycle { id } => self.recycle(*id),
+            Op::Rename { from, to } => self.rename(*from, *to).map(|()| 0),
             Op::SyncData { file } => self.sync_data(*file).map(|()| 0),
             Op::Remove { file } => {
                 self.files.remove(file);
@@ -318,6 +362,16 @@ impl Disk for StdDisk {
     fn in_memory(&self, segment: SegmentId) -> Option<Bytes> {
         self.shared.maps.get(segment)
     }
+
+    fn has_block_ops(&self) -> bool {
+        true
+    }
+}
+
+/// Fails if a file that is about to be replaced has a valid header.
+fn check_no_segment(file: &File) -> io::Result<()> {
+    let reason = "the segment already exists, so another process writes to this log: stop that process";
+    if is_segment(file)? { Err(io::Error::new(io::ErrorKind::AlreadyExists, reason)) } else { Ok(()) }
 }
 
 /// Whether the file begins with a segment header.

@@ -36,13 +36,15 @@ pub(crate) struct Active {
     pub(crate) ends_with_mark: bool,
     /// If above `end`, the length to which sealing truncates the file. It keeps dropped bytes as evidence.
     pub(crate) keep_until: u64,
+    /// If above `end`, bytes of a pruned segment may lie between the two.
+    pub(crate) stale_end: u64,
 }
 
 impl Active {
     /// A segment that ends at `end`, all of it durable.
     pub(crate) fn durable_until(
         id: SegmentId,
-        log_id: LogId,
+        key: FrameKey,
         view: SegmentIndex,
         end: u64,
         chain: u32,
@@ -50,7 +52,7 @@ impl Active {
         let next = view.next_index();
         Self {
             id,
-            key: FrameKey::new(log_id, id),
+            key,
             base_lsn: Lsn::default(),
             capacity: end,
             view,
@@ -65,12 +67,14 @@ impl Active {
             appends: 0,
             ends_with_mark: false,
             keep_until: 0,
+            stale_end: 0,
         }
     }
 
     /// The state before the first segment of a log whose first entry gets `first_index`.
     pub(crate) fn before_first(log_id: LogId, first_index: Index) -> Self {
-        Self::durable_until(SegmentId::new(0), log_id, SegmentIndex::new(first_index), 0, 0)
+        let id = SegmentId::new(0);
+        Self::durable_until(id, FrameKey::new(log_id, id), SegmentIndex::new(first_index), 0, 0)
     }
 
     pub(super) fn lsn_of(&self, offset: u64) -> Lsn {
@@ -92,6 +96,7 @@ impl Active {
     pub(super) fn as_sealed(&self) -> Sealed {
         Sealed {
             id: self.id,
+            key: self.key,
             first_index: self.view.first_index(),
             live_end: self.written_next,
             end: self.written,

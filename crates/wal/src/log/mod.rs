@@ -11,12 +11,13 @@ use samestep_replay_traits::Index;
 
 use crate::error::{Failure, RestartError};
 use crate::format::frame::FRAME_HEADER_BYTES;
-use crate::format::{ALIGN, BLOCK_END, Meta, NUMBER_LIMIT, to_u64};
+use crate::format::{ALIGN, BLOCK_END, Meta, NUMBER_LIMIT, to_u64, to_usize};
 use crate::id::{LogId, Lsn, SegmentId};
-use crate::op::{DiskError, FileName, Op, ZERO_WRITE_BYTES};
+use crate::op::{DiskError, FileName, Op};
 use crate::options::{CommitPolicy, Options};
 use crate::read::segment_index::{SnapshotMark, StateRecord};
 use crate::read::span::Sealed;
+use crate::read::tail_cache::TailCache;
 use crate::read::truncations::Truncations;
 
 mod active;
@@ -38,15 +39,16 @@ mod undo;
 
 pub use crate::error::StageError;
 pub(crate) use active::Active;
-use buffer::WriteBuffer;
 #[cfg(feature = "cli")]
 pub(crate) use buffer::append_frame;
+use buffer::{AdviseHugePages, WriteBuffer};
 use carried::CarriedRecords;
 use commit::metrics::Metrics;
 use commit::requests::CommitRequests;
 use health::Health;
 use next_op::InFlight;
-use pending::{MetaFile, PendingOps};
+use pending::{MetaFile, PendingOps, Rewrite};
+use removals::FREE_FILES_MAX;
 use retention::Retention;
 pub(crate) use rotation::{InPlace, Relocated, RotationRequest};
 use rotation::{Rotator, Spare};
@@ -74,8 +76,13 @@ pub struct Log {
     commits: CommitRequests,
     rotator: Rotator,
     spare: Spare,
-    /// Maximum size of one operation that fills the spare.
-    zero_write_bytes: u64,
+    /// Number of further segments that may be recycled files. It depends only on the calls, and not on the disk or on
+    /// readers, so that equal calls leave equal bytes.
+    recycled_left: u8,
+    /// Set if the driver has block operations, and the policy is durable on return.
+    tail: Option<TailCache>,
+    /// The size of recent groups, smoothed.
+    group_bytes_mean: u64,
     pending_ops: PendingOps,
     in_flight: Option<InFlight>,
     health: Health,
@@ -91,6 +98,12 @@ impl Log {
         pending_ops.discard(start.discard);
         pending_ops.removals.add(start.removals);
         pending_ops.set_meta_dirty(start.meta_is_stale);
+        for (id, len) in start.trims {
+            let file = FileName::Segment(id);
+            for op in [Op::Open { file }, Op::SetLen { file, len }, Op::Close { file }] {
+                pending_ops.push_optional(op);
+            }
+        }
         let recoveries = start.requested.as_ref().is_some_and(|request| request.is_recovery).into();
         Self {
             buffer: WriteBuffer::new(options.group_bytes_max()),
@@ -105,12 +118,27 @@ impl Log {
             commits: CommitRequests::default(),
             rotator: Rotator::new(start.requested, start.in_place),
             spare: Spare::default(),
-            zero_write_bytes: ZERO_WRITE_BYTES,
+            recycled_left: 0,
+            tail: None,
+            group_bytes_mean: 0,
             pending_ops,
             in_flight: None,
             health: Health::Usable,
             metrics: Box::new(Metrics { recoveries, ..Metrics::default() }),
         }
+    }
+
+    /// Lets the log write directly and recycle files, for a driver that has the block operations. The relaxed policies
+    /// do neither. Call this before the first operation.
+    pub fn use_block_ops(&mut self, advise: AdviseHugePages) {
+        if self.options.commit.is_durable_on_return() {
+            self.buffer.align(advise);
+            self.tail = Some(TailCache::default());
+        }
+    }
+
+    fn has_block_ops(&self) -> bool {
+        self.tail.is_some()
     }
 
     /// Removes the entries up to and including `index`, but only durable ones. To remove all of them, first call
@@ -126,7 +154,12 @@ impl Log {
             return Ok(());
         }
         let removals = self.retention.prune(first, self.active.id);
-        self.pending_ops.removals.add(removals);
+        if !removals.is_empty() && self.options.commit.is_durable_on_return() {
+            // The next segment may be a file that is being filled with zeros.
+            self.recycled_left = FREE_FILES_MAX + 1;
+        }
+        let recycles = self.has_block_ops();
+        self.pending_ops.removals.add_pruned(removals, recycles);
         self.pending_ops.set_meta_dirty(true);
         Ok(())
     }
@@ -219,8 +252,8 @@ impl Log {
         Ok(())
     }
 
-    /// Last step to close the log: requests to store the durable position in `wal.meta`, and to remove a preallocated
-    /// segment. Perform these operations, then close the files.
+    /// Last step to close the log: requests to store the durable position in `wal.meta`, to erase the bytes of pruned
+    /// records, and to remove unused files. Perform these operations, then close the files.
     pub fn finish_close(&mut self) -> Result<(), Failure> {
         self.check_poison()?;
         let durable = self.active.lsn_of(self.active.durable);
@@ -228,6 +261,17 @@ impl Log {
         self.pending_ops.set_meta_dirty(is_stale);
         let spare = self.spare.give_up(self.active.id);
         self.pending_ops.removals.add(spare.into_iter().collect());
+        self.pending_ops.removals.remove_free();
+        let (file, stale) =
+            (FileName::Segment(self.active.id), self.active.end..std::mem::take(&mut self.active.stale_end));
+        if !stale.is_empty() {
+            let has_block_ops = self.has_block_ops();
+            for offset in stale.clone().step_by(to_usize(ERASE_BYTES)) {
+                let len = ERASE_BYTES.min(stale.end - offset);
+                self.pending_ops.push_rewrite(Rewrite::Zeros { file, offset, len, has_block_ops });
+            }
+            self.pending_ops.push_rewrite(Rewrite::Op(Op::SyncData { file }));
+        }
         Ok(())
     }
 
@@ -392,6 +436,8 @@ pub(crate) struct Start {
     /// A segment file that was created but never activated.
     pub(crate) discard: Option<SegmentId>,
     pub(crate) removals: Vec<FileName>,
+    /// Sealed segments that still have stale bytes, with their right lengths.
+    pub(crate) trims: Vec<(SegmentId, u64)>,
     pub(crate) meta_next_sequence: u64,
     pub(crate) meta_file_exists: bool,
     pub(crate) meta_is_stale: bool,
@@ -399,6 +445,8 @@ pub(crate) struct Start {
     pub(crate) meta_durable: Option<Lsn>,
 }
 
+/// Maximum size of one operation that erases stale bytes.
+const ERASE_BYTES: u64 = 16 << 20;
 /// Size in bytes of the mark that closing writes.
 const MARK_BYTES: u64 = FRAME_HEADER_BYTES as u64;
 

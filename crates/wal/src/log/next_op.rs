@@ -5,11 +5,12 @@
 //! work comes between two groups, and last.
 
 use std::io;
+use std::ops::Range;
 
 use samestep_replay_traits::Index;
 
 use crate::error::Failure;
-use crate::format::to_u64;
+use crate::format::{BLOCK_END, to_usize};
 use crate::id::Lsn;
 use crate::log::Log;
 use crate::op::{DiskError, FileName, Op};
@@ -21,6 +22,8 @@ pub(super) enum InFlight {
         end: u64,
         next: Index,
         chain: u32,
+        /// The write includes its sync.
+        is_durable: bool,
     },
     SyncGroup {
         end: u64,
@@ -39,6 +42,8 @@ pub(super) enum InFlight {
     MetaSyncDir,
     Remove,
     RemoveSync,
+    /// Renames a pruned segment to a free file. After a failure, the file is removed instead.
+    Recycle,
     Rotate,
     /// Preallocates the next segment. A failure does not concern the log.
     Spare,
@@ -103,15 +108,21 @@ impl Log {
             self.handle_spare_completion(&outcome);
             return Ok(());
         }
+        if in_flight == InFlight::Recycle {
+            let useful = self.useful_free_bytes();
+            self.pending_ops.removals.handle_recycled(&outcome, useful);
+            return Ok(());
+        }
         let completed = match outcome {
-            Ok(_) => {
-                self.complete(in_flight, op);
+            Ok(number) => {
+                self.complete(in_flight, op, number);
                 Ok(())
             }
             Err(error) if is_harmless(in_flight, &error) => {
-                self.complete(in_flight, op);
+                self.complete(in_flight, op, 0);
                 Ok(())
             }
+            Err(_) if in_flight == InFlight::Rotate && self.give_up_free_file() => Ok(()),
             Err(error) => self.fail(in_flight, op, error),
         };
         self.check_invariants();
@@ -204,12 +215,7 @@ impl Log {
             if let Some(maintenance) = self.next_maintenance() {
                 return Some(maintenance);
             }
-            let file = FileName::Segment(self.active.id);
-            let buf = self.buffer.take();
-            self.undo.start_write();
-            let (end, next, chain) = (self.active.end, self.next_index(), self.active.chain);
-            let in_flight = InFlight::WriteGroup { end, next, chain };
-            return Some((in_flight, Op::WriteAt { file, offset: self.active.written, buf }));
+            return Some(self.next_write());
         }
         // A due sync comes before a write that was requested in the meantime, and does not replace that write.
         self.commits.retire_flush(&self.active);
@@ -231,6 +237,34 @@ impl Log {
         self.pending_ops.next_optional()
     }
 
+    /// The write of the open group. If its sync would follow, that is one direct write.
+    fn next_write(&mut self) -> (InFlight, Op) {
+        let (file, offset, end) = (FileName::Segment(self.active.id), self.active.written, self.active.end);
+        let is_durable =
+            self.commits.wants_durable_write(&self.active) && self.buffer.has_blocks(&self.active);
+        let op = if is_durable {
+            let (buf, start) = self.buffer.take_blocks(end);
+            Op::WriteBlocks { file, offset: offset - offset % BLOCK_END, buf, start }
+        } else {
+            Op::WriteAt { file, offset, buf: self.buffer.take(end) }
+        };
+        self.undo.start_write();
+        self.group_bytes_mean = (3 * self.group_bytes_mean + end - offset) / 4;
+        (InFlight::WriteGroup { end, next: self.next_index(), chain: self.active.chain, is_durable }, op)
+    }
+
+    /// The buffer of the group's write `op`, and the positions of its frames, which end at the offset `end`.
+    fn frames_of(&self, op: Op, end: u64) -> (Vec<u8>, Range<usize>) {
+        let (buf, first) = match op {
+            Op::WriteAt { buf, .. } => (buf, 0),
+            Op::WriteBlocks { buf, start, offset, .. } => {
+                (buf, start + to_usize(self.active.written - offset))
+            }
+            _ => panic!("`handle_completion` needs the operation that `poll_op` returned"),
+        };
+        (buf, first..first + to_usize(end - self.active.written))
+    }
+
     /// The sync for the written bytes, if one is requested.
     fn next_sync(&mut self) -> Option<(InFlight, Op)> {
         if !self.commits.wants_sync(&self.active) {
@@ -240,9 +274,10 @@ impl Log {
         Some((in_flight, Op::SyncData { file: FileName::Segment(self.active.id) }))
     }
 
-    fn complete(&mut self, in_flight: InFlight, op: Op) {
+    fn complete(&mut self, in_flight: InFlight, op: Op, number: u64) {
         match in_flight {
-            InFlight::WriteGroup { end, next, chain } => {
+            InFlight::WriteGroup { end, next, chain, is_durable } => {
+                self.retire_buffer(op, end);
                 self.has_failed_write = false;
                 self.active.written = end;
                 self.active.written_next = next;
@@ -250,19 +285,36 @@ impl Log {
                 self.commits.handle_written(&self.active);
                 let keep_until = self.options.commit.is_durable_on_return().then_some(end);
                 self.undo.finish_write(keep_until, &mut self.truncations);
-                if let Op::WriteAt { buf, .. } = op {
-                    self.buffer.recycle(buf);
+                if is_durable {
+                    self.complete_sync(end, next);
                 }
             }
-            InFlight::SyncGroup { end, next } => {
-                self.commits.handle_synced();
-                self.active.durable = end;
-                self.active.durable_next = next.min(self.next_index());
-                self.undo.finish_sync(end, &mut self.truncations);
-            }
-            InFlight::Rotate => self.complete_rotation_op(),
+            InFlight::SyncGroup { end, next } => self.complete_sync(end, next),
+            InFlight::Rotate => self.complete_rotation_op(number),
             InFlight::Spare => {}
-            _ => self.pending_ops.complete(in_flight),
+            _ => self.pending_ops.complete(in_flight, &op),
+        }
+    }
+
+    fn complete_sync(&mut self, end: u64, next: Index) {
+        self.commits.handle_synced();
+        self.active.durable = end;
+        self.active.durable_next = next.min(self.next_index());
+        self.undo.finish_sync(end, &mut self.truncations);
+    }
+
+    /// Offers a group that was written directly to readers, and reuses a free buffer.
+    fn retire_buffer(&mut self, op: Op, end: u64) {
+        let free = match (op, &self.tail) {
+            (op @ Op::WriteBlocks { .. }, Some(tail)) => {
+                let (buf, frames) = self.frames_of(op, end);
+                tail.push((self.active.id, self.active.written), buf, frames)
+            }
+            (Op::WriteAt { buf, .. }, _) => Some(buf),
+            _ => None,
+        };
+        if let Some(free) = free {
+            self.buffer.recycle(free);
         }
     }
 
@@ -280,25 +332,26 @@ impl Log {
             return Err(Failure::Poisoned(cause));
         }
         let failure = if cause.is_no_space() { Failure::NoSpace } else { Failure::Refused };
+        if cause.is_no_space() {
+            self.pending_ops.removals.handle_no_space();
+        }
         if matches!(in_flight, InFlight::Remove | InFlight::RemoveSync) {
             self.pending_ops.removals.is_stalled = true;
             return Err(failure(cause));
         }
         self.commits.cancel_unwritten(&self.active);
         match in_flight {
-            InFlight::WriteGroup { .. } => {
-                let Op::WriteAt { buf, .. } = op else {
-                    panic!("`handle_completion` needs the operation that `poll_op` returned")
-                };
-                let end = self.active.written + to_u64(buf.len());
+            InFlight::WriteGroup { end, .. } => {
+                let (buf, frames) = self.frames_of(op, end);
                 self.pending_ops.scrub(self.active.written..end);
-                self.buffer.restore(buf);
+                self.buffer.restore(&buf[frames]);
                 self.undo.cancel_write();
                 self.has_failed_write = true;
                 self.rotator.cancel_request();
             }
             InFlight::Rotate => {
-                let id = self.rotator.abandon();
+                let (id, free) = self.rotator.abandon();
+                self.pending_ops.removals.add(free.into_iter().collect());
                 self.pending_ops.discard(Some(id));
                 if cause.is_no_space() && self.recover_in_place() {
                     return Ok(());

@@ -37,6 +37,12 @@ pub(super) enum Rewrite {
         bytes: Bytes,
         is_kept: bool,
     },
+    Zeros {
+        file: FileName,
+        offset: u64,
+        len: u64,
+        has_block_ops: bool,
+    },
 }
 
 impl Rewrite {
@@ -46,6 +52,10 @@ impl Rewrite {
             Self::Copy { file, offset, bytes, is_kept } => {
                 let buf = if *is_kept { bytes.to_vec() } else { vec![0; bytes.len()] };
                 Op::WriteAt { file: *file, offset: *offset, buf }
+            }
+            &Self::Zeros { file, offset, len, has_block_ops: true } => Op::FillZeros { file, offset, len },
+            &Self::Zeros { file, offset, len, .. } => {
+                Op::WriteAt { file, offset, buf: vec![0; to_usize(len)] }
             }
         }
     }
@@ -194,7 +204,12 @@ impl PendingOps {
 
     pub(super) fn next_removal(&self) -> Option<(InFlight, Op)> {
         let op = self.removals.next_op()?;
-        Some((if op == Op::SyncDir { InFlight::RemoveSync } else { InFlight::Remove }, op))
+        let in_flight = match op {
+            Op::SyncDir => InFlight::RemoveSync,
+            Op::Recycle { .. } => InFlight::Recycle,
+            _ => InFlight::Remove,
+        };
+        Some((in_flight, op))
     }
 
     pub(super) fn next_optional(&mut self) -> Option<(InFlight, Op)> {
@@ -202,7 +217,7 @@ impl PendingOps {
     }
 
     /// Records that an operation which this type returned has succeeded.
-    pub(super) fn complete(&mut self, in_flight: InFlight) {
+    pub(super) fn complete(&mut self, in_flight: InFlight, op: &Op) {
         match in_flight {
             InFlight::Rewrite => drop(self.rewrites.pop_front()),
             InFlight::ScrubWrite => self.scrub = Some(Scrub::Sync),
@@ -222,9 +237,13 @@ impl PendingOps {
             }
             InFlight::MetaSync => self.meta.wants_sync = false,
             InFlight::MetaSyncDir => self.meta.wants_dir_sync = false,
-            InFlight::Remove | InFlight::RemoveSync => self.removals.complete(),
+            InFlight::Remove | InFlight::RemoveSync => self.removals.complete(op),
             InFlight::Optional => {}
-            InFlight::WriteGroup { .. } | InFlight::SyncGroup { .. } | InFlight::Rotate | InFlight::Spare => {
+            InFlight::WriteGroup { .. }
+            | InFlight::SyncGroup { .. }
+            | InFlight::Rotate
+            | InFlight::Spare
+            | InFlight::Recycle => {
                 panic!("{in_flight:?} must be completed by the log")
             }
         }

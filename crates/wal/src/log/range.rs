@@ -24,6 +24,8 @@ pub(crate) struct Entries {
     bytes: u64,
     bytes_max: u64,
     bytes_read: u64,
+    /// A payload is a slice of the tail cache, whose buffers may be much larger.
+    shares_tail: bool,
     /// Index after the last entry of the range.
     end: Index,
 }
@@ -39,7 +41,7 @@ impl Entries {
         check(log, &range, readable_next)?;
         let end = range.end;
         let cursor = Cursor::new(log.spans_of(range)).with_chunk_bytes(CHUNK_BYTES_MIN);
-        Ok(Self { cursor, found: Vec::new(), bytes: 0, bytes_max, bytes_read: 0, end })
+        Ok(Self { cursor, found: Vec::new(), bytes: 0, bytes_max, bytes_read: 0, shares_tail: false, end })
     }
 
     /// Like [`Cursor::seek`].
@@ -63,6 +65,7 @@ impl Entries {
             return Ok(false);
         }
         self.bytes = bytes;
+        self.shares_tail |= self.cursor.is_in_tail();
         let is_last = entry.index.next() == Some(self.end);
         self.found.push(entry);
         Ok(!is_last)
@@ -70,7 +73,7 @@ impl Entries {
 
     /// Returns the entries. If their payloads fill less than half of the chunks, copies them to free the chunks.
     pub(crate) fn into_found(mut self) -> Vec<Entry> {
-        if self.bytes < self.bytes_read / 2 {
+        if self.shares_tail || self.bytes < self.bytes_read / 2 {
             let mut copies = BytesMut::with_capacity(to_usize(self.bytes));
             for entry in &mut self.found {
                 copies.extend_from_slice(&entry.payload);

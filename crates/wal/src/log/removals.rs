@@ -1,19 +1,39 @@
-//! The queue of files to remove.
+//! The queue of files to remove, and the pruned files that are kept for later segments.
+//!
+//! A write to blocks that were written before changes no metadata, so its sync is fast. A new file must be filled with
+//! zeros for that, which writes each byte twice. A *free file* needs no zeros.
 
 use std::collections::VecDeque;
+use std::io;
+use std::ops::RangeInclusive;
 
+use crate::id::SegmentId;
 use crate::log::Log;
 use crate::op::{FileName, Op};
 
 /// Files that the log no longer needs. A sync of the directory follows the last removal.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent of each other")]
 pub(super) struct Removals {
+    /// Pruned segments to rename to free files, before `files` are removed. So the oldest segments always go first.
+    to_recycle: VecDeque<SegmentId>,
     files: VecDeque<FileName>,
     wants_sync: bool,
+    /// Oldest first.
+    free: VecDeque<Free>,
+    /// The disk was full since the last rotation, so each prune must free space.
+    lacks_space: bool,
     /// A removal failed, and is tried again after the caller's next request. All other work continues.
     pub(super) is_stalled: bool,
     /// The driver is about to take the files.
     is_held: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Free {
+    id: SegmentId,
+    /// Its new name is durable. Otherwise a power cut could leave a new header under the name of the old segment.
+    is_usable: bool,
 }
 
 impl Removals {
@@ -22,17 +42,90 @@ impl Removals {
         self.files.extend(files);
     }
 
-    pub(super) fn next_op(&self) -> Option<Op> {
-        if self.is_stalled || self.is_held {
-            return None;
-        }
-        self.files.front().map(|&file| Op::Remove { file }).or(self.wants_sync.then_some(Op::SyncDir))
+    /// Like [`Self::add`]. If `recycles`, the first segments become free files instead.
+    pub(super) fn add_pruned(&mut self, mut files: Vec<FileName>, recycles: bool) {
+        let recycles = recycles && !self.lacks_space && self.files.is_empty();
+        files.retain(|file| match *file {
+            FileName::Segment(id)
+                if recycles && self.free.len() + self.to_recycle.len() < FREE_FILES_MAX.into() =>
+            {
+                self.to_recycle.push_back(id);
+                false
+            }
+            _ => true,
+        });
+        self.add(files);
     }
 
-    /// Records that the operation of [`Self::next_op`] has succeeded.
-    pub(super) fn complete(&mut self) {
-        if self.files.pop_front().is_none() {
-            self.wants_sync = false;
+    pub(super) fn next_op(&self) -> Option<Op> {
+        if self.is_stalled {
+            return None;
+        }
+        if let Some(&id) = self.to_recycle.front() {
+            return Some(Op::Recycle { id });
+        }
+        let op =
+            self.files.front().map(|&file| Op::Remove { file }).or(self.wants_sync.then_some(Op::SyncDir));
+        op.filter(|_| !self.is_held)
+    }
+
+    /// Records that a removal or the sync of [`Self::next_op`] has succeeded.
+    pub(super) fn complete(&mut self, op: &Op) {
+        if let Op::Remove { file } = op {
+            let at = self.files.iter().position(|other| other == file);
+            at.and_then(|at| self.files.remove(at));
+            return;
+        }
+        self.wants_sync = !self.files.is_empty();
+        self.free.iter_mut().for_each(|free| free.is_usable = true);
+    }
+
+    /// Completes [`Op::Recycle`]. If the file cannot be reused, or its length is not in `useful`, it is removed.
+    pub(super) fn handle_recycled(&mut self, outcome: &io::Result<u64>, useful: RangeInclusive<u64>) {
+        let id = self.to_recycle.pop_front().expect("a segment must be waiting to be recycled");
+        self.wants_sync = true;
+        match outcome {
+            Ok(len) if useful.contains(len) => return self.free.push_back(Free { id, is_usable: false }),
+            Ok(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => self.remove_free(),
+            // The segment may have kept its name, and no later one may go before it.
+            Err(_) => self.cancel_recycling(),
+        }
+        self.files.push_front(FileName::Free(id));
+        self.files.push_front(FileName::Segment(id));
+    }
+
+    /// Removes the free files, and keeps none until the next rotation.
+    pub(super) fn handle_no_space(&mut self) {
+        self.lacks_space = true;
+        self.remove_free();
+    }
+
+    pub(super) fn handle_rotation(&mut self) {
+        self.lacks_space = false;
+    }
+
+    pub(super) fn remove_free(&mut self) {
+        self.cancel_recycling();
+        let free = self.free.drain(..).map(|free| FileName::Free(free.id)).collect();
+        self.add(free);
+    }
+
+    /// Whether there is a free file, even if its name is not durable yet.
+    pub(super) fn has_free(&self) -> bool {
+        !self.free.is_empty()
+    }
+
+    /// Takes the free file for a new segment, if one is usable.
+    pub(super) fn take_free(&mut self) -> Option<FileName> {
+        let free = self.free.front().copied().filter(|free| free.is_usable)?;
+        self.free.pop_front();
+        Some(FileName::Free(free.id))
+    }
+
+    fn cancel_recycling(&mut self) {
+        while let Some(id) = self.to_recycle.pop_back() {
+            self.files.push_front(FileName::Segment(id));
         }
     }
 }
@@ -51,7 +144,11 @@ impl Log {
         if self.pending_ops.are_pending() || !self.health.is_usable() {
             return Vec::new();
         }
-        std::mem::take(&mut self.pending_ops.removals).files.into()
+        let removals = &mut self.pending_ops.removals;
+        removals.cancel_recycling();
+        removals.is_stalled = false;
+        removals.wants_sync &= removals.files.is_empty();
+        std::mem::take(&mut removals.files).into()
     }
 
     /// Queues again the files that the driver could not remove, and requests the sync of the directory.
@@ -60,3 +157,6 @@ impl Log {
         self.pending_ops.removals.wants_sync = true;
     }
 }
+
+/// Maximum number of free files. One is too few if prunes and rotations do not alternate.
+pub(super) const FREE_FILES_MAX: u8 = 2;

@@ -10,6 +10,7 @@ use crate::id::{LogId, SegmentId};
 use crate::op::FileName;
 use crate::read::prune_watermark::PruneWatermark;
 use crate::read::span::{Sealed, SealedSpans};
+use crate::read::tail_cache::TailCache;
 use crate::read::view_cache::ViewCache;
 
 /// The first live index, and the sealed segments that hold live entries.
@@ -65,7 +66,7 @@ impl Retention {
     }
 
     /// The sealed segments that hold the live entries of `range`.
-    pub(super) fn spans(&self, log_id: LogId, range: Range<Index>) -> SealedSpans {
+    pub(super) fn spans(&self, log_id: LogId, range: Range<Index>, tail: Option<TailCache>) -> SealedSpans {
         SealedSpans {
             log_id,
             segments: Arc::clone(&self.sealed),
@@ -74,6 +75,7 @@ impl Retention {
             end: range.end,
             pruned: self.watermark(),
             views: self.views(),
+            tail,
         }
     }
 

@@ -26,7 +26,7 @@ impl Log {
     pub(crate) fn spans_of(&self, range: Range<Index>) -> Spans {
         let from = range.start.max(self.live_first());
         let end = range.end.min(self.next_index());
-        let sealed = self.retention.spans(self.log_id, from..end);
+        let sealed = self.retention.spans(self.log_id, from..end, self.tail.clone());
         let from = from.max(self.active.view.first_index());
         Spans::new(sealed, (from < end).then(|| self.active_span(from..end)))
     }
@@ -87,7 +87,20 @@ impl Log {
         let offset = if is_active { self.active.view.offset_of(index) } else { None };
         let (log_id, pruned) = (self.log_id, self.retention.watermark());
         let views = self.retention.views();
-        (Span { log_id, segment, from: index, is_active, unwritten, hint: Hint::None, pruned, views }, offset)
+        (
+            Span {
+                log_id,
+                segment,
+                from: index,
+                is_active,
+                unwritten,
+                hint: Hint::None,
+                pruned,
+                views,
+                tail: self.tail.clone(),
+            },
+            offset,
+        )
     }
 
     /// The written part of the newest segment. If `with_buffer`, the whole segment and a copy of the buffer.
@@ -124,6 +137,7 @@ impl Log {
             hint,
             pruned,
             views: self.retention.views(),
+            tail: self.tail.clone(),
         }
     }
 }

@@ -35,10 +35,15 @@ impl Chunk {
         self.bytes.slice(range)
     }
 
+    /// Returns the chunk's buffer, unless a slice of it exists.
+    pub(crate) fn into_buf(self) -> Option<Vec<u8>> {
+        drop(self.bytes);
+        self.owner.and_then(Arc::into_inner)
+    }
+
     /// Returns a buffer of `len` bytes with arbitrary content. Reuses the chunk's buffer if no slice of it exists.
     pub(crate) fn take_buf(&mut self, len: usize) -> Vec<u8> {
-        self.bytes = Bytes::new();
-        match self.owner.take().and_then(Arc::into_inner) {
+        match std::mem::take(self).into_buf() {
             Some(mut buf) if buf.capacity() >= len => {
                 buf.resize(len, 0);
                 buf

@@ -8,5 +8,6 @@ pub(crate) mod scan;
 pub(crate) mod segment_index;
 pub(crate) mod sidecar;
 pub(crate) mod span;
+pub(crate) mod tail_cache;
 pub(crate) mod truncations;
 pub(crate) mod view_cache;

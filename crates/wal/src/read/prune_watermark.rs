@@ -20,8 +20,8 @@ struct Watermarks {
 impl PruneWatermark {
     /// Records that the log now begins with entry `first`, in segment `lowest`. Call this before files are removed.
     pub(crate) fn raise(&self, first: Index, lowest: SegmentId) {
-        self.0.first.store(first.get(), Ordering::Relaxed);
-        self.0.lowest.store(lowest.get(), Ordering::Release);
+        self.0.first.fetch_max(first.get(), Ordering::Relaxed);
+        self.0.lowest.fetch_max(lowest.get(), Ordering::Release);
     }
 
     /// If `segment` is pruned, returns the first index that is not.

@@ -8,17 +8,20 @@ use bytes::Bytes;
 use samestep_replay_traits::Index;
 
 use crate::error::ReadError;
+use crate::format::frame::FrameKey;
 use crate::id::{LogId, SegmentId};
 use crate::op::{DiskError, Op};
 use crate::read::cursor::Hint;
 use crate::read::prune_watermark::PruneWatermark;
 use crate::read::segment_index::SegmentIndex;
+use crate::read::tail_cache::TailCache;
 use crate::read::view_cache::ViewCache;
 
 /// A segment that no longer receives appends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Sealed {
     pub(crate) id: SegmentId,
+    pub(crate) key: FrameKey,
     pub(crate) first_index: Index,
     /// Lowest `first_index` of all later segments. Entries from here on are dead.
     pub(crate) live_end: Index,
@@ -56,6 +59,8 @@ pub struct Span {
     pub(crate) hint: Hint,
     pub(crate) pruned: PruneWatermark,
     pub(crate) views: ViewCache,
+    /// `None` if all frames must come from the file.
+    pub(crate) tail: Option<TailCache>,
 }
 
 impl Span {
@@ -109,6 +114,8 @@ pub(crate) struct SealedSpans {
     pub(crate) end: Index,
     pub(crate) pruned: PruneWatermark,
     pub(crate) views: ViewCache,
+    /// `None` if all frames must come from the file.
+    pub(crate) tail: Option<TailCache>,
 }
 
 impl Spans {
@@ -162,6 +169,7 @@ impl Iterator for SealedSpans {
                     hint: Hint::None,
                     pruned: self.pruned.clone(),
                     views: self.views.clone(),
+                    tail: self.tail.clone(),
                 });
             }
         }

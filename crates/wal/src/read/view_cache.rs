@@ -98,6 +98,7 @@ mod tests {
         let (id, index) = (SegmentId::new(id), Index::new(1));
         Sealed {
             id,
+            key: crate::format::frame::FrameKey::new(crate::LogId::new([0; 16]), id),
             first_index: index,
             live_end: index,
             end: 0,

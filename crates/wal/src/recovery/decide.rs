@@ -7,7 +7,6 @@ use samestep_replay_traits::Index;
 
 use super::{Opening, SegmentBytes, SegmentFile, fresh};
 use crate::error::{Damage, DamageKind, OpenError};
-use crate::format::frame::FrameKey;
 use crate::format::{
     BLOCK_BYTES, BLOCK_END, FLAG_PREV_TRUNCATES, HeaderRead, SegmentHeader, to_u64, to_usize,
 };
@@ -63,6 +62,8 @@ pub(super) fn decide(mut opening: Opening) -> Result<(Log, RecoveryReport), Open
     report.segment_count = headers.len();
     report.removed_segments = removals.len() / 2;
     report.discarded_segment = discard;
+    removals.append(&mut opening.free);
+    let trims = trims(&opening, &sealed);
     let (active, requested, in_place) = continue_from(&Bytes::from(bytes), header, &recovered);
     let start = Start {
         log_id,
@@ -76,6 +77,7 @@ pub(super) fn decide(mut opening: Opening) -> Result<(Log, RecoveryReport), Open
         in_place,
         discard,
         removals,
+        trims,
         meta_next_sequence: opening.meta.best.map_or(0, |meta| meta.sequence + 1),
         meta_file_exists: meta_is_whole,
         meta_is_stale,
@@ -173,7 +175,7 @@ fn take_leftover(opening: &mut Opening, log_id: LogId) -> Result<Option<SegmentI
     let found = opening.found.remove(&id).expect("the leftover segment's header must be read first");
     let facts = HeaderFacts {
         is_named: is_named(opening, id),
-        has_later_frame: proves_activation(&bytes, nonzero_end, &FrameKey::new(log_id, id)),
+        has_later_frame: proves_activation(&bytes, nonzero_end, log_id, id),
         has_flip_without_meta: !opening.meta.intact && is_one_bit_from_valid(&found.block),
     };
     match facts.decide() {
@@ -303,6 +305,7 @@ fn sealed_segments(headers: &[SegmentHeader]) -> VecDeque<Sealed> {
         live_end = live_end.min(new.first_index);
         sealed.push_front(Sealed {
             id: old.id,
+            key: old.key(),
             first_index: old.first_index,
             live_end,
             end: new.prev_end,
@@ -312,6 +315,17 @@ fn sealed_segments(headers: &[SegmentHeader]) -> VecDeque<Sealed> {
         });
     }
     sealed
+}
+
+/// The recycled segments whose truncation a crash has prevented, with their ends. They still have pruned records.
+fn trims(opening: &Opening, sealed: &VecDeque<Sealed>) -> Vec<(SegmentId, u64)> {
+    let has_stale_bytes = |old: &&Sealed| {
+        let SegmentFile { bytes, header: HeaderRead::Valid(header), .. } = &opening.found[&old.id] else {
+            return false;
+        };
+        header.is_recycled() && *bytes == header.capacity && *bytes > old.end
+    };
+    sealed.iter().filter(has_stale_bytes).map(|old| (old.id, old.end)).collect()
 }
 
 /// Continues a clean newest segment where it ends. Otherwise seals it at its proven end and requests a new one. If
@@ -326,7 +340,8 @@ fn continue_from(
         capacity: header.capacity,
         prev_chain: header.prev_chain,
         ends_with_mark: recovered.ends_with_mark,
-        ..Active::durable_until(header.id, header.log_id, view.clone(), end, chain)
+        stale_end: recovered.stale_end,
+        ..Active::durable_until(header.id, header.key(), view.clone(), end, chain)
     };
     let whole = active(&recovered.view, recovered.end, recovered.end_chain);
     if recovered.is_clean() {

@@ -22,7 +22,7 @@ pub(super) struct EndSearch {
 impl EndSearch {
     pub(super) fn new(header: &SegmentHeader, next: &SegmentHeader) -> Self {
         Self {
-            key: FrameKey::new(header.log_id, header.id),
+            key: header.key(),
             at: next.prev_end,
             chain: next.prev_chain,
             start_chain: header.prev_chain,

@@ -25,7 +25,6 @@ use std::io;
 use samestep_replay_traits::Index;
 
 use crate::error::{Damage, DamageKind, OpenError};
-use crate::format::frame::FrameKey;
 use crate::format::{
     BLOCK_BYTES, BLOCK_END, HeaderRead, Meta, MetaRead, SegmentHeader, nonzero_len, to_u64, to_usize,
 };
@@ -57,6 +56,8 @@ pub struct Opening {
     /// The valid slot of `wal.meta` with the newest value, as it was read. Empty if there is none.
     meta_block: Vec<u8>,
     found: BTreeMap<SegmentId, SegmentFile>,
+    /// The free files of a log that was not closed.
+    free: Vec<FileName>,
     /// Segments whose headers are not read yet.
     unread: VecDeque<SegmentId>,
     /// The newest segment.
@@ -156,6 +157,7 @@ impl Opening {
             meta: MetaRead::default(),
             meta_block: Vec::new(),
             found: BTreeMap::new(),
+            free: Vec::new(),
             unread: VecDeque::new(),
             newest: None,
             leftover: None,
@@ -323,11 +325,13 @@ impl Opening {
             match FileName::parse(&name) {
                 Some(FileName::Meta) => self.has_meta_file = true,
                 Some(FileName::Segment(id)) => ids.push(id),
+                Some(file @ FileName::Free(_)) => self.free.push(file),
                 Some(FileName::Lock | FileName::Sidecar(_)) | None => {}
             }
         }
         // Newest first, because each header records where the previous segment ends.
         ids.sort_unstable();
+        self.free.sort_unstable();
         self.unread = ids.into_iter().rev().collect();
         if self.has_meta_file { Phase::OpenMeta } else { self.next_segment() }
     }
@@ -386,7 +390,7 @@ impl Opening {
         let is_pruned = header.log_id == meta.log_id && header.id < meta.lowest;
         let has_frames = || {
             let first = bytes.get(BLOCK_BYTES..).unwrap_or_default();
-            FrameKey::new(header.log_id, header.id).decode(BLOCK_END, first).is_some()
+            header.key().decode(BLOCK_END, first).is_some()
         };
         let is_foreign = header.log_id != meta.log_id && !has_frames();
         self.meta.intact && meta.highest < id && (is_pruned || is_foreign)
@@ -440,6 +444,7 @@ fn fresh(options: Options, log_id: crate::LogId, discard: Option<SegmentId>, met
             in_place: None,
             discard,
             removals: Vec::new(),
+            trims: Vec::new(),
             meta_next_sequence: 0,
             meta_file_exists: meta_exists,
             meta_is_stale: false,

@@ -323,7 +323,7 @@ impl Verify {
                 Some(FileName::Meta) => self.has_meta_file = true,
                 Some(FileName::Segment(id)) => segments.push(id),
                 Some(FileName::Sidecar(id)) => sidecars.push(id),
-                Some(FileName::Lock) => {}
+                Some(FileName::Lock | FileName::Free(_)) => {}
                 None if name == QUARANTINE => {}
                 None => self.findings.push_back(Finding::new(None, Problem::ForeignName { name })),
             }
@@ -403,6 +403,7 @@ impl Verify {
         let HeaderRead::Valid(next) = &self.found.get(&after)?.header else { return None };
         Some(Sealed {
             id,
+            key: header.key(),
             first_index: header.first_index,
             live_end: next.first_index,
             end: next.prev_end,

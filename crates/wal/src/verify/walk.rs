@@ -92,16 +92,16 @@ impl Verify {
     pub(super) fn walk_segment(&mut self, id: SegmentId, bytes: Vec<u8>) {
         let is_valid = !self.misfits.contains(&id);
         let header = valid(&self.found[&id].header).cloned();
-        let (Some(header), Some(log_id)) = (header, self.log_id) else {
+        let Some(header) = header else {
             self.walk_without_header(id, bytes);
             return;
         };
         let sealed = if is_valid { self.sealed(id) } else { None };
         // If the segment does not fit the log, this uses the identity in its own header, so that a dump can show its
         // frames.
-        let key = if is_valid { FrameKey::new(log_id, id) } else { FrameKey::new(header.log_id, header.id) };
+        let key = header.key();
         let limit = sealed.as_ref().map_or(to_u64(bytes.len()), |sealed| sealed.end);
-        let walked = walk(&bytes, &header, &key, limit);
+        let walked = walk(&bytes, &header, key, limit);
         self.summary.frames += to_u64(walked.frames.len());
         let (mut end, mut proven) = (walked.end, walked.end);
         if let Some(sealed) = &sealed {
@@ -134,9 +134,8 @@ impl Verify {
         let is_behind = self.newest.is_none_or(|newest| id > newest);
         // A segment is created only after the one before it has a header. So at most the last file can lack one.
         let is_last = self.is_in_use || self.found.keys().next_back() == Some(&id);
-        let is_activated = self
-            .log_id
-            .is_some_and(|log_id| proves_activation(&bytes, nonzero_len(&bytes), &FrameKey::new(log_id, id)));
+        let is_activated =
+            self.log_id.is_some_and(|log_id| proves_activation(&bytes, nonzero_len(&bytes), log_id, id));
         if is_behind && (is_activated || !is_last) {
             self.corruption(Damage::new(id, DamageKind::SegmentHeader));
         } else if is_behind {
@@ -222,7 +221,7 @@ pub(crate) struct Walked {
 }
 
 /// Checks all frames from the first one to `limit`. After a corrupt part, it searches for the next valid frame.
-pub(crate) fn walk(bytes: &[u8], header: &SegmentHeader, key: &FrameKey, limit: u64) -> Walked {
+pub(crate) fn walk(bytes: &[u8], header: &SegmentHeader, key: FrameKey, limit: u64) -> Walked {
     let limit = limit.min(to_u64(bytes.len()));
     let mut walked = Walked {
         frames: Vec::new(),
@@ -277,7 +276,7 @@ pub(crate) fn walk(bytes: &[u8], header: &SegmentHeader, key: &FrameKey, limit: 
 }
 
 /// The offset of the next valid frame after `at`, if there is one.
-fn next_valid(bytes: &[u8], at: u64, limit: u64, key: &FrameKey) -> Option<u64> {
+fn next_valid(bytes: &[u8], at: u64, limit: u64, key: FrameKey) -> Option<u64> {
     let bytes = &bytes[..to_usize(limit)];
     let last = nonzero_len(bytes);
     (to_usize(at) + 8..last).step_by(8).map(to_u64).find(|&next| {

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Reads a log of format version 1, from docs/wal-format.md alone, and prints what is live. Made expected.txt."""
+"""Reads a log of format version 1 or 2, from docs/wal-format.md alone, and prints what is live. Made expected.txt."""
 import struct, sys, zlib
 from pathlib import Path
 
@@ -19,8 +19,11 @@ for number, data in zip(range(lowest, highest + 1), files):
     while at < end and data[at + 36]:
         check, length, index, aux, payload_check, prev, _, kind, flags, slot = struct.unpack_from("<IIQQIIIBBH", data, at)
         payload = data[at + 40:at + 40 + length]
-        assert check == zlib.crc32(data[16:40] + struct.pack("<Q", at) + data[at + 4:at + 40]) and prev == chain
-        assert payload_check == zlib.crc32(payload)
+        salt = data[64:68] if data[12] & 32 else b""
+        is_valid = check == zlib.crc32(data[16:40] + salt + struct.pack("<Q", at) + data[at + 4:at + 40])
+        if salt and number == highest and not is_valid:
+            break
+        assert is_valid and prev == chain and payload_check == zlib.crc32(payload)
         if kind == 1:
             entries[index] = (aux, payload)
         elif kind == 2:

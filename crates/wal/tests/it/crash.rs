@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use samestep_test_support::size;
-use samestep_wal::{CommitPolicy, Disk, Op, OpenError, Options, TailModel, Wal};
+use samestep_wal::{CommitPolicy, Disk, FileName, Op, OpenError, Options, TailModel, Wal};
 
 use crate::model::{ByIndex, Call, Model, contents, options, run};
 use crate::support::disk::{Image, SimDisk, State, Tear, crash_images};
@@ -30,13 +30,15 @@ struct Recording {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Api {
     Blocking,
+    /// `Wal` on a disk without block operations.
+    Plain,
     Async,
 }
 
 /// Runs `calls` on a log in `image` with the contents `model`.
 fn record(api: Api, image: &Image, model: &Model, options: &Options, calls: &[Call]) -> Recording {
     let mut recording = match api {
-        Api::Blocking => record_blocking(image, model, options, calls),
+        Api::Blocking | Api::Plain => record_blocking(api, image, model, options, calls),
         Api::Async => record_async(image, model, options, calls),
     };
     // When a call is acknowledged, all earlier ones are, too.
@@ -62,12 +64,12 @@ fn record_async(image: &Image, model: &Model, options: &Options, calls: &[Call])
     Recording { trace, models, begun, acked }
 }
 
-fn record_blocking(image: &Image, model: &Model, options: &Options, calls: &[Call]) -> Recording {
+fn record_blocking(api: Api, image: &Image, model: &Model, options: &Options, calls: &[Call]) -> Recording {
     let disk = SimDisk::from_image(image);
     if image.is_empty() {
         *disk.0.borrow_mut() = State::default();
     }
-    let (mut wal, _) = Wal::open_on(disk.clone(), options.clone()).unwrap();
+    let (mut wal, _) = Wal::open_on(disk.clone().plain_if(api == Api::Plain), options.clone()).unwrap();
     let mut model = model.clone();
     let mut models = vec![model.clone()];
     let (mut begun, mut acked) = (Vec::new(), Vec::new());
@@ -98,6 +100,9 @@ pub(crate) struct Sweep {
     every: usize,
     pub(crate) images: usize,
     recovered: usize,
+    /// The numbers of direct writes of records, and of recycled files, in the scripts.
+    block_writes: usize,
+    recycled: usize,
 }
 
 impl Sweep {
@@ -111,6 +116,8 @@ impl Sweep {
             every: 67,
             images: 0,
             recovered: 0,
+            block_writes: 0,
+            recycled: 0,
         }
     }
 
@@ -126,6 +133,15 @@ impl Sweep {
         let disk = SimDisk::from_image(image);
         if image.is_empty() {
             *disk.0.borrow_mut() = State::default();
+        }
+        for op in &recording.trace {
+            match op {
+                Op::WriteAt { file: FileName::Segment(_), offset: 4096.., buf } => {
+                    self.block_writes += usize::from(buf.len() % 4096 == 0 && buf[36] != 0);
+                }
+                Op::Rename { from: FileName::Free(_), .. } => self.recycled += 1,
+                _ => {}
+            }
         }
         let mut last = None;
         for count in 0..=recording.trace.len() {
@@ -306,7 +322,7 @@ pub(crate) fn sweep(
     sweep
 }
 
-/// Runs the same script with both APIs.
+/// Runs the same script with both APIs. If that writes directly, also runs it on a disk that cannot.
 fn both(
     images_min: [usize; 2],
     commit: CommitPolicy,
@@ -316,6 +332,9 @@ fn both(
     calls: &[Call],
 ) -> [Sweep; 2] {
     let [blocking, asynchronous] = images_min;
+    if commit != CommitPolicy::NoSync {
+        sweep(blocking, Api::Plain, commit, every, tail, tear, calls);
+    }
     [(blocking, Api::Blocking), (asynchronous, Api::Async)]
         .map(|(images_min, api)| sweep(images_min, api, commit, every, tail, tear, calls))
 }
@@ -385,5 +404,29 @@ fn restarts_survive_every_torn_sector() {
         (CommitPolicy::NoSync, Some(2)),
     ] {
         both([150, 150], commit, every, TailModel::Sector, Tear::Sectors, &calls);
+    }
+}
+
+/// The old and the new frames of a file have equal offsets, and their payloads differ in few bits or in none.
+#[test]
+fn recycled_segments_survive_every_torn_write() {
+    let round = |seed| [Call::Append { seed, len: 984 }, Call::Append { seed: 1, len: 984 }, Call::Rotate];
+    let mut calls = Vec::new();
+    for seed in [1, 1, 84, 1] {
+        calls.extend(round(seed));
+        calls.push(Call::Prune { front: 2 });
+    }
+    calls.extend([Call::Batch { seed: 1, lens: [984, 984, 7] }, Call::Truncate { back: 1 }]);
+    calls.extend([Call::State { slot: 1, seed: 2 }, Call::Rotate, Call::Append { seed: 1, len: 928 }]);
+    for tear in [Tear::Sectors, Tear::Bytes] {
+        for api in [Api::Blocking, Api::Async] {
+            let swept = sweep(1000, api, CommitPolicy::StrictSync, None, TailModel::Sector, tear, &calls);
+            assert!(
+                swept.recycled >= 4 && swept.block_writes >= 8,
+                "{} {}",
+                swept.recycled,
+                swept.block_writes
+            );
+        }
     }
 }

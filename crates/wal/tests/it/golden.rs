@@ -56,6 +56,17 @@ fn write_golden(disk: SimDisk) {
     wal.close().unwrap();
 }
 
+/// Continues the log of version 1 with recycled segments. Returns its files after a kill, with their stale bytes.
+fn continue_golden(disk: &SimDisk) -> Image {
+    let (wal, _) = Wal::open_on(disk.clone(), crate::support::small().force_rotate_every(3)).unwrap();
+    for number in 9..=22_u8 {
+        wal.append(NewRecord::new(&vec![number; usize::from(23 - number) * 8]).with_aux(5)).unwrap();
+        wal.prune_through(Index::new(u64::from(number) - 4)).unwrap();
+    }
+    assert!(disk.0.borrow().recycled >= 3);
+    disk.image()
+}
+
 pub(crate) fn golden_files(name: &str) -> Image {
     let dir = format!("{}/tests/golden/{name}", env!("CARGO_MANIFEST_DIR"));
     let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
@@ -64,13 +75,19 @@ pub(crate) fn golden_files(name: &str) -> Image {
         .collect()
 }
 
-/// Files of version 1 must always be readable. `golden/read.py` produced the expected contents from the specification,
+/// Released files must always be readable. `golden/read.py` produced the expected contents from the specification,
 /// without this crate.
 #[test]
-fn files_of_version_1_are_read() {
-    let image = golden_files("v1");
+fn files_of_each_version_are_read() {
+    assert_eq!(read("v1"), include_str!("../golden/v1/expected.txt"));
+    assert_eq!(read("v2"), include_str!("../golden/v2/expected.txt"));
+}
+
+fn read(name: &str) -> String {
+    let image = golden_files(name);
     assert!(image.len() > 4, "the files are there");
-    let (wal, report) = Wal::open_on(SimDisk::from_image(&image), Options::default()).unwrap();
+    let (wal, report) =
+        Wal::open_on(SimDisk::from_image(&image), Options::default().segment_bytes(8192)).unwrap();
     assert_eq!(report.outcome, OpenOutcome::Clean);
     let mut found = String::new();
     let hex = |bytes: &[u8]| bytes.iter().fold(String::new(), |hex, byte| hex + &format!("{byte:02x}"));
@@ -81,20 +98,15 @@ fn files_of_version_1_are_read() {
     for (slot, state) in wal.states() {
         writeln!(found, "state {slot} {} {} {}", state.index, state.aux, hex(&state.payload)).unwrap();
     }
-    assert_eq!(found, include_str!("../golden/v1/expected.txt"));
+    found
 }
 
-/// This version still writes the same bytes. They were written once with `SAMESTEP_WAL_GOLDEN=write`.
+/// This version still writes the same bytes.
 #[test]
-fn files_of_version_1_are_written() {
+fn files_of_each_version_are_written() {
     let disk = SimDisk::from_image(&Image::new());
     write_golden(disk.clone());
-    #[expect(clippy::disallowed_methods, reason = "the generator of the files is asked for by name")]
-    let is_generator = std::env::var("SAMESTEP_WAL_GOLDEN").is_ok_and(|what| what == "write");
-    if is_generator {
-        for (name, bytes) in disk.image() {
-            std::fs::write(format!("{}/tests/golden/v1/{name}", env!("CARGO_MANIFEST_DIR")), bytes).unwrap();
-        }
-    }
     assert!(disk.image() == golden_files("v1"), "the bytes of version 1 are frozen");
+    let image = continue_golden(&disk);
+    assert!(image == golden_files("v2"), "the bytes of version 2 are frozen");
 }

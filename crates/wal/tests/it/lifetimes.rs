@@ -19,8 +19,8 @@ use crate::model::{ByIndex, Call, Model, contents, payload};
 use crate::support::disk::{Fault, FaultOn, SimDisk, Tear, crash_images};
 use crate::support::small;
 
-/// The states that sync, by the names of the core's `Phase`, `InFlight` and `Step`.
-const STATES: [&str; 18] = [
+/// The states that sync, by the names of the core's `Phase` and `InFlight`. A rotation has its `Source`, and the number of its step.
+const STATES: [&str; 20] = [
     "SyncParent",
     "SyncDir",
     "SyncWhole",
@@ -33,12 +33,14 @@ const STATES: [&str; 18] = [
     "MetaSync",
     "MetaSyncDir",
     "RemoveSync",
-    "Rotate SyncHead",
-    "Rotate SyncDir",
-    "Rotate SyncHeader",
-    "Rotate preallocated SyncHead",
-    "Rotate preallocated SyncDir",
-    "Rotate preallocated SyncHeader",
+    "Rotate New 3",
+    "Rotate New 4",
+    "Rotate New 6",
+    "Rotate Spare 2",
+    "Rotate Spare 3",
+    "Rotate Spare 5",
+    "Rotate Free 4",
+    "Rotate Free 6",
 ];
 
 #[test]
@@ -116,7 +118,11 @@ impl<'a> Life<'a> {
             1..8 => (264 << 10, 700, 5),
             _ => (8 << 10, 700, 5),
         };
-        let commit = if rng.random() { CommitPolicy::StrictSync } else { CommitPolicy::NoSync };
+        let commit = if rng.random() || recycles_often(seed) {
+            CommitPolicy::StrictSync
+        } else {
+            CommitPolicy::NoSync
+        };
         let mut options = small().segment_bytes(segment_bytes).commit(commit).prepares_segments(rng.random());
         options.force_rotate_every = rng.random_ratio(1, 4).then(|| rng.random_range(1..5));
         let (disk, allowed) = (SimDisk::default(), vec![Model::new()]);
@@ -165,6 +171,9 @@ impl<'a> Life<'a> {
             }
         }
         let (mut log, _) = opening.finish().unwrap_or_else(|error| panic!("seed {}: {error}", self.seed));
+        if self.seed % 4 < 3 {
+            log.use_block_ops(|_| {});
+        }
         self.drive(&mut log).ok()?;
         // All that an open log shows is durable.
         let (mut wal, _) = Wal::open_read_only_on(SimDisk::from_image(&self.disk.image())).unwrap();
@@ -175,8 +184,13 @@ impl<'a> Life<'a> {
     }
 
     fn work(&mut self, log: &mut Log) -> Result<(), Failure> {
-        for _ in 0..self.rng.random_range(0..9) {
-            let (call, mut model) = (self.draw(), self.allowed.last().unwrap().clone());
+        let turn = [Call::Rotate, Call::Prune { front: 99 }, Call::Rotate];
+        let mut calls: Vec<_> = (0..self.rng.random_range(0..9)).map(|_| self.draw()).collect();
+        if recycles_often(self.seed) {
+            calls = calls.chunks(2).flat_map(|some| [some, &turn].concat()).collect();
+        }
+        for call in calls {
+            let mut model = self.allowed.last().unwrap().clone();
             model.apply(call);
             self.allowed.push(model);
             self.stage(log, call)?;
@@ -287,6 +301,11 @@ impl<'a> Life<'a> {
     }
 
     fn perform(&mut self, op: &mut Op) -> std::io::Result<u64> {
+        // A direct write can be torn, and a kill can come before its sync.
+        if let Op::WriteBlocks { file, offset, buf, start } = op {
+            self.perform(&mut Op::WriteAt { file: *file, offset: *offset, buf: buf[*start..].to_vec() })?;
+            return self.perform(&mut Op::SyncData { file: *file }).map_err(std::io::Error::other);
+        }
         if is_sync(op) {
             self.crash();
         }
@@ -333,10 +352,10 @@ impl<'a> Life<'a> {
 fn state_of(log: &Log, op: &Op, has_failed: bool) -> String {
     let text = format!("{log:?}");
     match word_after(&text, " in_flight: Some(").as_str() {
-        "Rotate" if text.contains("is_preallocated: true") => {
-            format!("Rotate preallocated {}", word_after(&text, " step: "))
+        "Rotate" => {
+            let rotation = text.split_once(" running: Some(").unwrap().1;
+            format!("Rotate {} {}", word_after(rotation, " source: "), word_after(rotation, " done: "))
         }
-        "Rotate" => format!("Rotate {}", word_after(&text, " step: ")),
         "Rewrite" if op.file() == Some(samestep_wal::FileName::Meta) => "Rewrite of wal.meta".to_owned(),
         "Rewrite" if has_failed => "Rewrite in place".to_owned(),
         "Rewrite" => "Rewrite of a header".to_owned(),
@@ -344,8 +363,12 @@ fn state_of(log: &Log, op: &Op, has_failed: bool) -> String {
     }
 }
 
+fn recycles_often(seed: u64) -> bool {
+    matches!(seed % 16, 9 | 10)
+}
+
 fn word_after(text: &str, label: &str) -> String {
-    text.split_once(label).unwrap().1.chars().take_while(char::is_ascii_alphabetic).collect()
+    text.split_once(label).unwrap().1.chars().take_while(char::is_ascii_alphanumeric).collect()
 }
 
 fn is_sync(op: &Op) -> bool {

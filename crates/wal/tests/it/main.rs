@@ -37,6 +37,7 @@ mod read_costs;
 mod read_races;
 mod reads;
 mod recorder;
+mod recycling;
 mod removed;
 mod replay;
 mod sample;

@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use proptest::sample::Index as Pick;
 use proptest::test_runner::RngSeed;
 use samestep_test_support::size;
-use samestep_wal::{CommitPolicy, Index, NewRecord, OpenOutcome, Options, Ticket, Wal};
+use samestep_wal::{CommitPolicy, Disk, Index, NewRecord, OpenOutcome, Options, Ticket, Wal};
 
 use crate::model::{ByIndex, Call, Model, contents, options, payload, run};
 use crate::support::disk::{Image, SimDisk, Tear, crash_images};
@@ -134,8 +134,8 @@ struct Run {
 }
 
 impl Run {
-    fn new(options: Options) -> Self {
-        let disk = SimDisk::from_image(&Image::new());
+    fn new(options: Options, is_plain: bool) -> Self {
+        let disk = SimDisk::from_image(&Image::new()).plain_if(is_plain);
         let (wal, _) = Wal::open_on(disk.clone(), options.clone()).unwrap();
         Self { disk, options, wal, tickets: Vec::new(), past: CrashStates::new(Model::new()) }
     }
@@ -200,11 +200,28 @@ impl Run {
         let durable = self.wal.durable_index();
         let images = crash_images(&self.disk.0.borrow(), Tear::Sectors, 60);
         self.tickets.clear();
-        drop(self.wal);
-        let disk = SimDisk::from_image(&images[pick.index(images.len())]);
+        let disk =
+            SimDisk::from_image(&images[pick.index(images.len())]).plain_if(!self.disk.has_block_ops());
+        let counts = self.counts();
+        disk.0.borrow_mut().direct_writes = counts[0];
+        disk.0.borrow_mut().recycled = counts[1];
         let (mut wal, _) = Wal::open_on(disk.clone(), self.options.clone()).unwrap();
         self.past.cut(contents(&mut wal, ByIndex::No).unwrap(), durable);
         Self { disk, wal, ..self }
+    }
+
+    /// Readers of a durable log see no records of pending tickets, so this syncs first.
+    fn contents(&mut self) -> Model {
+        if is_durable_on_return(self.options.commit) {
+            self.call(Call::Sync);
+        }
+        contents(&mut self.wal, ByIndex::Too).unwrap()
+    }
+
+    /// The numbers of direct writes and of recycled files.
+    fn counts(&self) -> [usize; 2] {
+        let state = self.disk.0.borrow();
+        [state.direct_writes, state.recycled]
     }
 }
 
@@ -217,14 +234,29 @@ proptest! {
         every in prop_oneof![Just(None), (1..5_u32).prop_map(Some)],
         commit in policy(Duration::from_secs(3600)),
         buffer_bytes in prop_oneof![Just(0_usize), Just(200), Just(5000)],
+        is_plain in prop::bool::weighted(0.25),
     ) {
         let mut options = options(commit, every);
         options.buffer_bytes = buffer_bytes;
-        let mut run = Run::new(options);
+        let mut run = Run::new(options, is_plain);
         for step in steps {
             run = run.step(step);
             prop_assert_eq!(run.wal.next_index().get(), run.past.now().next);
         }
-        prop_assert_eq!(&contents(&mut run.wal, ByIndex::Too).unwrap(), run.past.now());
+        prop_assert_eq!(&run.contents(), run.past.now());
+    }
+
+    /// Between the random steps, the log fills segments and prunes them.
+    #[test]
+    fn a_log_in_its_steady_state_matches_the_model(rounds in vec(vec(step(), 0..8), 4..8), len in 0..1000_usize) {
+        let mut run = Run::new(options(CommitPolicy::StrictSync, None), false);
+        let turn = [Call::Append { seed: 1, len }, Call::Append { seed: 1, len }, Call::Rotate, Call::Prune { front: 99 }];
+        for steps in &rounds {
+            for step in [turn, turn].concat().into_iter().map(Step::Call).chain(steps.iter().copied()) {
+                run = run.step(step);
+            }
+            prop_assert_eq!(&run.contents(), run.past.now());
+        }
+        prop_assert!(run.counts().into_iter().all(|count| count >= rounds.len()), "{:?}", run.counts());
     }
 }

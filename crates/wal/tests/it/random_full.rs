@@ -196,8 +196,10 @@ proptest! {
         steps in steps(),
         options in any_options(),
         sharing in prop_oneof![Just(Sharing::Nothing), Just(Sharing::Handle), Just(Sharing::Thread)],
+        has_block_ops: bool,
     ) {
-        let (disk, full) = Switch::full_disk();
+        let (mut disk, full) = Switch::full_disk();
+        disk.has_block_ops = has_block_ops;
         let wal = Arc::new(disk.open(options.clone()));
         let handle = || if sharing == Sharing::Handle { Arc::clone(&wal) } else { Arc::new((*wal).clone()) };
         let handles = [(); CALLERS].map(|()| handle());

@@ -37,6 +37,11 @@ fn open(disk: &SimDisk) -> Wal<SimDisk> {
     wal
 }
 
+/// An empty disk without direct writes, whose log keeps no groups in memory.
+fn without_tail_cache() -> SimDisk {
+    SimDisk::from_image(&Image::new()).plain_if(true)
+}
+
 fn sidecar(segment: u64) -> String {
     FileName::Sidecar(SegmentId::new(segment)).to_string()
 }
@@ -79,7 +84,7 @@ fn a_seek_reads_the_sidecar_and_not_the_segment_before_it() {
 /// The offsets in the newest segment are in memory.
 #[test]
 fn seek_in_the_newest_segment_reads_at_the_entrys_offset() {
-    let disk = SimDisk::from_image(&Image::new());
+    let disk = without_tail_cache();
     let (wal, _) = Wal::open_on(disk.clone(), options(CommitPolicy::StrictSync, None)).unwrap();
     for number in 1..=5 {
         wal.append(&payload(number, 100)).unwrap();
@@ -165,7 +170,7 @@ fn ranges_end_where_asked_or_at_the_limit() {
 /// read each segment as often as it has ranges.
 #[test]
 fn a_range_reads_nothing_after_its_last_entry() {
-    let disk = SimDisk::from_image(&Image::new());
+    let disk = without_tail_cache();
     let mut options = options(CommitPolicy::StrictSync, None);
     options.segment_bytes = 128 << 10;
     let (wal, _) = Wal::open_on(disk.clone(), options).unwrap();

@@ -32,6 +32,8 @@ struct Recording {
     /// The directories above the log that were synced since the log's directory was created.
     synced: BTreeSet<PathBuf>,
     fails_closes: bool,
+    /// The names that files have got since they were opened.
+    new_names: BTreeMap<FileName, FileName>,
 }
 
 impl SharedRecording {
@@ -125,8 +127,14 @@ impl<S: StorageProvider> StorageProvider for Recorder<S> {
         }
     }
 
-    fn rename(&self, _: &Path, _: &Path) -> impl Future<Output = io::Result<()>> + use<S> {
-        async { panic!("the log renames nothing") }
+    fn rename(&self, from: &Path, to: &Path) -> impl Future<Output = io::Result<()>> + use<S> {
+        let (done, from, to, tape) = (self.inner.rename(from, to), name(from), name(to), self.tape.clone());
+        async move {
+            done.await?;
+            tape.push(Op::Rename { from, to });
+            tape.0.borrow_mut().new_names.insert(from, to);
+            Ok(())
+        }
     }
 
     fn remove(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<S> {
@@ -170,6 +178,12 @@ impl<S: StorageProvider> StorageProvider for Recorder<S> {
     }
 }
 
+impl<F> RecordedFile<F> {
+    fn name(&self) -> FileName {
+        self.tape.0.borrow().new_names.get(&self.file).copied().unwrap_or(self.file)
+    }
+}
+
 impl<F: File> File for RecordedFile<F> {
     fn read_at<B: IoBufMut>(
         &self,
@@ -184,7 +198,7 @@ impl<F: File> File for RecordedFile<F> {
         buf: B,
         offset: u64,
     ) -> impl Future<Output = BufResult<usize, B>> + use<F, B> {
-        let (file, tape) = (self.file, self.tape.clone());
+        let (file, tape) = (self.name(), self.tape.clone());
         let written = self.inner.write_at(buf, offset);
         async move {
             let (outcome, buf) = written.await;
@@ -196,7 +210,7 @@ impl<F: File> File for RecordedFile<F> {
     }
 
     fn sync_data(&self) -> impl Future<Output = io::Result<()>> + use<F> {
-        let (done, file, tape) = (self.inner.sync_data(), self.file, self.tape.clone());
+        let (done, file, tape) = (self.inner.sync_data(), self.name(), self.tape.clone());
         async move {
             done.await?;
             tape.push(Op::SyncData { file });
@@ -208,12 +222,12 @@ impl<F: File> File for RecordedFile<F> {
         self.sync_data()
     }
 
-    fn allocate(&self, _: u64) -> impl Future<Output = io::Result<()>> + use<F> {
-        async { panic!("the log writes zeros and allocates nothing") }
+    fn allocate(&self, len: u64) -> impl Future<Output = io::Result<()>> + use<F> {
+        self.set_len(len)
     }
 
     fn set_len(&self, len: u64) -> impl Future<Output = io::Result<()>> + use<F> {
-        let (done, file, tape) = (self.inner.set_len(len), self.file, self.tape.clone());
+        let (done, file, tape) = (self.inner.set_len(len), self.name(), self.tape.clone());
         async move {
             done.await?;
             tape.push(Op::SetLen { file, len });

@@ -25,7 +25,7 @@ impl Switch {
         let switch = Arc::new(Self::default());
         let full = Arc::clone(&switch);
         let disk = Hooked::new(move |op| {
-            let is_hit = matches!(op, Op::WriteAt { .. } | Op::WriteZeros { .. }) && full.hit();
+            let is_hit = ["write", "zero-fill", "allocate"].contains(&op.name()) && full.hit();
             if is_hit { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
         });
         (disk, switch)

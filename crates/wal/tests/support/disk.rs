@@ -3,11 +3,13 @@
 //! Reads see each write at once, but a write is durable only after a sync. Until then, a crash may keep any part of it:
 //! - a write: nothing, everything, any set of its 512-byte sectors, or any prefix;
 //! - a new file length: with any of its writes, or not at all;
-//! - a created or removed name: each one independently, until the directory is synced;
+//! - a created, changed or removed name: each one independently, until the directory is synced;
 //! - the directory itself: nothing, until its parent is synced.
 //!
 //! A fault can be injected at a counted operation. If the sync of a file fails, the disk forgets the unsynced writes.
 //! Reads still show them, but later syncs do not make them durable until they are written again.
+//!
+//! A direct write is recorded, counted and torn as a write and a sync.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -60,6 +62,11 @@ pub(crate) struct State {
     pub(crate) counted: usize,
     /// Lists the names in reverse order.
     pub(crate) lists_in_reverse: bool,
+    /// Has no block operations, like a disk that a user has written.
+    pub(crate) is_plain: bool,
+    pub(crate) direct_writes: usize,
+    /// The number of segments that have begun in the file of a pruned one.
+    pub(crate) recycled: usize,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -103,6 +110,7 @@ enum Write {
 enum Change {
     Add { name: String, inode: usize },
     Remove { name: String },
+    Rename { from: String, to: String, inode: usize },
 }
 
 /// The operation that fails, and how.
@@ -139,6 +147,12 @@ impl SimDisk {
         Self(Shared::new(state))
     }
 
+    /// Takes the block operations away if `is_plain`.
+    pub(crate) fn plain_if(self, is_plain: bool) -> Self {
+        self.0.borrow_mut().is_plain = is_plain;
+        self
+    }
+
     /// An independent copy of the disk.
     pub(crate) fn fork(&self) -> Self {
         Self(Shared::new(self.0.borrow().clone()))
@@ -158,7 +172,7 @@ impl SimDisk {
 
     /// Performs `op` without recording it, and without injecting a fault.
     pub(crate) fn apply(&self, op: &mut Op) -> io::Result<u64> {
-        self.0.borrow_mut().apply(op)
+        self.0.borrow_mut().lower(op, State::apply)
     }
 
     /// Releases the lock, as the system does when a process ends.
@@ -186,12 +200,14 @@ impl SimDisk {
 
 impl Disk for SimDisk {
     fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
-        let mut state = self.0.borrow_mut();
-        state.trace.push(op.clone());
-        if let Some(error) = state.injected(op) {
-            return Err(error);
-        }
-        state.apply(op)
+        self.0.borrow_mut().lower(op, |state, op| {
+            state.trace.push(op.clone());
+            state.injected(op).map_or_else(|| state.apply(op), Err)
+        })
+    }
+
+    fn has_block_ops(&self) -> bool {
+        !self.0.borrow().is_plain
     }
 
     fn reader(&self) -> Self {
@@ -200,6 +216,37 @@ impl Disk for SimDisk {
 }
 
 impl State {
+    /// Passes `op` to `perform`, or the plain operations with its effect.
+    fn lower(
+        &mut self,
+        op: &mut Op,
+        perform: impl Fn(&mut Self, &mut Op) -> io::Result<u64>,
+    ) -> io::Result<u64> {
+        match *op {
+            Op::WriteBlocks { file, offset, ref buf, start } => {
+                let blocks = &buf[start..];
+                assert_eq!(
+                    [blocks.as_ptr().addr(), blocks.len(), usize::try_from(offset).unwrap()]
+                        .map(|n| n % 4096),
+                    [0; 3]
+                );
+                assert!(self.inodes[self.inode(file)?].writes.is_empty(), "it syncs only its own bytes");
+                self.direct_writes += 1;
+                perform(self, &mut Op::WriteAt { file, offset, buf: blocks.to_vec() })?;
+                perform(self, &mut Op::SyncData { file }).map_err(io::Error::other)
+            }
+            Op::FillZeros { file, offset, len } => {
+                perform(self, &mut Op::WriteAt { file, offset, buf: vec![0; usize::try_from(len).unwrap()] })
+            }
+            Op::Allocate { file, len } => perform(self, &mut Op::SetLen { file, len }),
+            Op::Recycle { id } => {
+                perform(self, &mut Op::Rename { from: FileName::Segment(id), to: FileName::Free(id) })?;
+                self.apply(&mut Op::Open { file: FileName::Free(id) })
+            }
+            _ => perform(self, op),
+        }
+    }
+
     fn injected(&mut self, op: &Op) -> Option<io::Error> {
         let fault = self.fault?;
         let is_sync = matches!(op, Op::SyncData { .. } | Op::SyncDir | Op::SyncParent);
@@ -293,7 +340,13 @@ impl State {
                     self.locked = false;
                 }
             }
-            #[allow(unreachable_patterns, reason = "`Op` is exhaustive only for the unit tests")]
+            Op::Rename { from, to } => {
+                self.recycled += usize::from(matches!(from, FileName::Free(_)));
+                let (from, to) = (from.to_string(), to.to_string());
+                let inode = self.seen.remove(&from).ok_or(io::ErrorKind::NotFound)?;
+                self.seen.insert(to.clone(), inode);
+                self.changes.push(Change::Rename { from, to, inode });
+            }
             other => panic!("the model does not know {other:?}"),
         }
         Ok(0)
@@ -396,6 +449,10 @@ fn build(
         match change {
             Change::Add { name, inode } => drop(names.insert(name.clone(), *inode)),
             Change::Remove { name } => drop(names.remove(name)),
+            Change::Rename { from, to, inode } => {
+                names.remove(from);
+                names.insert(to.clone(), *inode);
+            }
         }
     }
     let mut contents: Vec<Vec<u8>> = state.inodes.iter().map(|inode| inode.durable.clone()).collect();

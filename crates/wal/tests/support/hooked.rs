@@ -12,6 +12,8 @@ use super::disk::SimDisk;
 pub(crate) struct Hooked<D = SimDisk> {
     pub(crate) disk: D,
     hook: Box<dyn Hook<D>>,
+    /// The closure gets the block operations. By default it does not, like a disk that a user has written.
+    pub(crate) has_block_ops: bool,
 }
 
 pub(crate) trait Hook<D>: FnMut(&mut D, &mut Op) -> io::Result<u64> + Send + Sync {
@@ -33,7 +35,7 @@ impl<D> Hooked<D> {
         disk: D,
         hook: impl FnMut(&mut D, &mut Op) -> io::Result<u64> + Clone + Send + Sync + 'static,
     ) -> Self {
-        Self { disk, hook: Box::new(hook) }
+        Self { disk, hook: Box::new(hook), has_block_ops: false }
     }
 }
 
@@ -57,14 +59,18 @@ impl<D: Disk> Disk for Hooked<D> {
         (self.hook)(&mut self.disk, op)
     }
 
+    fn has_block_ops(&self) -> bool {
+        self.has_block_ops
+    }
+
     fn reader(&self) -> Self {
-        Self { disk: self.disk.reader(), hook: (*self.hook).clone_box() }
+        Self { disk: self.disk.reader(), hook: (*self.hook).clone_box(), ..*self }
     }
 }
 
 impl<D: Clone> Clone for Hooked<D> {
     fn clone(&self) -> Self {
-        Self { disk: self.disk.clone(), hook: (*self.hook).clone_box() }
+        Self { disk: self.disk.clone(), hook: (*self.hook).clone_box(), ..*self }
     }
 }
 

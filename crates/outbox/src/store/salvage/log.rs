@@ -195,7 +195,7 @@ fn correct_header(segment: &mut [u8]) -> bool {
     corrections(header).first().map(|&(offset, bits)| header[offset] ^= bits).is_some()
 }
 
-// These sizes are part of the log's format, version 1.
+// These sizes are part of the log's format, in all its versions.
 const FRAME_HEADER_BYTES: u64 = 40;
 const HEADER_BYTES: usize = 128;
 const HEADER_BLOCK_BYTES: usize = 4096;

@@ -128,14 +128,15 @@ impl State {
         op
     }
 
-    /// Whether the operation can be polled without hanging. If a write extends the file, or covers a block in part,
+    /// Whether the operation can be polled without hanging. If a write includes its sync, extends the file, or covers a block in part,
     /// ext4 and XFS wait for the disk within the call. On Linux 6.1 the device is not polled meanwhile, so the write
     /// never ends.
     pub(super) fn is_polled_safely(&self, prepared: &Submission) -> bool {
         let block_bytes = self.block_bytes.get();
         match prepared.written_range() {
             Some(range) => {
-                range.end <= self.length_known.get()
+                !self.options.is_synchronous()
+                    && range.end <= self.length_known.get()
                     && range.start.is_multiple_of(block_bytes)
                     && range.end.is_multiple_of(block_bytes)
             }

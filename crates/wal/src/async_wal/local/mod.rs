@@ -12,7 +12,6 @@ use samestep_provider_traits::{StorageProvider, TaskProvider};
 use samestep_replay_traits::Index;
 
 use crate::async_wal::AsyncWal;
-use crate::disk::provider::ProviderDisk;
 use crate::error::{
     AppendError, Error, Failure, OpenError, PruneError, ReadError, RestartError, SnapshotError, SyncError,
     TruncateError,
@@ -148,9 +147,7 @@ impl<S: StorageProvider> LocalWal<S> {
         if !options.commit.is_durable_on_return() {
             options.commit = CommitPolicy::StrictSync;
         }
-        let disk = ProviderDisk::new(storage, dir.as_ref().to_path_buf()).with_small_zero_writes();
-        let (AsyncWal { mut log, disk, .. }, report) = AsyncWal::open_on(disk, options).await?;
-        log.preallocate_whole_slices();
+        let (AsyncWal { log, disk, .. }, report) = AsyncWal::open(storage, dir, options).await?;
         let shared = Rc::new(Shared::new(log, disk));
         drop(tasks.spawn("samestep-wal", task::run(&shared, tasks.clone())));
         Ok((Self { shared }, report))

@@ -13,10 +13,9 @@ use super::shared::Shared;
 use super::state::{Exclusive, Job, State};
 use crate::disk::provider::ProviderDisk;
 use crate::error::{Failure, RestartError, TruncateError};
-use crate::format::to_u64;
 use crate::log::commit::delay::CommitDelay;
 use crate::log::commit::procedure::Procedure;
-use crate::op::Op;
+use crate::op::{FileName, Op};
 
 /// The task's reference to the log. It is weak, so that an idle task does not keep the log in memory.
 struct Owner<S: StorageProvider>(Weak<Shared<S>>);
@@ -226,13 +225,11 @@ impl<S: StorageProvider, T: TaskProvider> Worker<'_, S, T> {
 
     async fn perform(&mut self, op: Op) -> Result<(), Failure> {
         let commit = self.shared.state().log.commit_in_flight().map(|commit| (commit, self.now()));
-        let (op, outcome) = match op {
-            Op::WriteAt { file, offset, ref buf } if self.shared.state().log.is_preallocating() => {
-                let outcome = self.disk.write_zeros(file, offset, to_u64(buf.len())).await;
-                (op, outcome)
-            }
-            op => self.disk.perform(op).await,
-        };
+        // The reader continues with a new cursor. Its open file would keep the segment from being recycled.
+        if let Op::Recycle { id } = op {
+            self.shared.readers.evict(|file| file == FileName::Segment(id));
+        }
+        let (op, outcome) = self.disk.perform(op).await;
         // Only after the removal, no reader can open the file again.
         if let Op::Remove { file: removed } = op {
             self.shared.readers.evict(|file| file == removed);

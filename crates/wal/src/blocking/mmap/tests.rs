@@ -120,3 +120,26 @@ fn a_corrupt_segment_is_not_mapped() {
     assert_ne!(fs::metadata(segment(&dir, 2)).unwrap().permissions().mode() & 0o222, 0);
     assert_eq!(sequential(&mut wal, 1).0.len(), 100, "the dead entry is not read");
 }
+
+/// A payload keeps its map, even after the log that has made it is closed.
+#[test]
+fn a_mapped_file_is_not_recycled() {
+    let options = || options().commit(CommitPolicy::StrictSync);
+    for reopens in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        log(dir.path()).close().unwrap();
+        let (mut wal, _) = Wal::open(dir.path(), options()).unwrap();
+        // SAFETY: no other process knows the directory.
+        unsafe { wal.map_sealed() }.unwrap();
+        let held = wal.reader(index(1)).unwrap().next_entry_owned().unwrap().unwrap().payload;
+        if reopens {
+            wal.close().unwrap();
+            (wal, _) = Wal::open(dir.path(), options()).unwrap();
+        }
+        wal.prune_through(index(100)).unwrap();
+        for _ in 0..20 {
+            wal.append(&[0xff; 100]).unwrap();
+        }
+        assert_eq!(held, payload(1, 3));
+    }
+}

@@ -103,6 +103,7 @@ impl Disk for Files {
                 shared.is_locked &= *file != FileName::Lock;
                 self.open.remove(file);
             }
+            _ => panic!("this disk has no block operations"),
         }
         Ok(0)
     }

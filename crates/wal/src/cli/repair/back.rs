@@ -11,7 +11,7 @@ use samestep_replay_traits::Index;
 use super::super::Failed;
 use super::plan::Found;
 use super::{files_of, old_meta, replace, sync_dir, write_meta};
-use crate::format::frame::{FLAG_CARRIED, FrameHeader, FrameKey, Kind, NO_DURABLE_LSN};
+use crate::format::frame::{FLAG_CARRIED, FrameHeader, Kind, NO_DURABLE_LSN};
 use crate::format::{BLOCK_BYTES, BLOCK_END, Meta, SegmentHeader, to_u64, to_usize, u32_at};
 use crate::id::{Lsn, SegmentId};
 use crate::log::append_frame;
@@ -109,8 +109,8 @@ impl LastSegment {
             flags,
             slot,
         };
-        let (key, at) = (FrameKey::new(self.header.log_id, self.header.id), to_u64(self.bytes.len()));
-        self.chain = append_frame(&mut self.bytes, &key, at, &frame, &record.payload);
+        let (key, at) = (self.header.key(), to_u64(self.bytes.len()));
+        self.chain = append_frame(&mut self.bytes, key, at, &frame, &record.payload);
     }
 
     fn encode(&self) -> Vec<u8> {

@@ -17,21 +17,21 @@ fn header() -> FrameHeader {
     }
 }
 
-fn encode(key: &FrameKey) -> ([u8; FRAME_HEADER_BYTES], u32) {
+fn encode(key: FrameKey) -> ([u8; FRAME_HEADER_BYTES], u32) {
     let mut out = Vec::new();
     let checksum = key.append(&mut out, 4096, &header());
     (out.try_into().expect("a header is as long as it is"), checksum)
 }
 
 fn is_frame(log: LogId, segment: u64, offset: u64) -> bool {
-    let (bytes, _) = encode(&FrameKey::new(LOG, SegmentId::new(4)));
+    let (bytes, _) = encode(FrameKey::new(LOG, SegmentId::new(4)));
     FrameKey::new(log, SegmentId::new(segment)).decode(offset, &bytes).is_some()
 }
 
 #[test]
 fn header_round_trips() {
     let key = FrameKey::new(LOG, SegmentId::new(4));
-    let (bytes, checksum) = encode(&key);
+    let (bytes, checksum) = encode(key);
     assert_eq!(key.decode(4096, &bytes), Some(DecodedFrame { header: header(), checksum }));
 }
 
@@ -53,7 +53,7 @@ fn frame_at_another_offset_is_rejected() {
 #[test]
 fn every_bit_of_a_header_is_covered() {
     let key = FrameKey::new(LOG, SegmentId::new(4));
-    let (bytes, _) = encode(&key);
+    let (bytes, _) = encode(key);
     for bit in 0..FRAME_HEADER_BYTES * 8 {
         let mut flipped = bytes;
         flipped[bit / 8] ^= 1 << (bit % 8);
@@ -64,7 +64,7 @@ fn every_bit_of_a_header_is_covered() {
 /// These bytes were made by hand from the description of the format, with another implementation of the checksum.
 #[test]
 fn header_encodes_to_known_bytes() {
-    let (bytes, _) = encode(&FrameKey::new(LOG, SegmentId::new(4)));
+    let (bytes, _) = encode(FrameKey::new(LOG, SegmentId::new(4)));
     assert_eq!(bytes, GOLDEN);
 }
 

@@ -28,7 +28,7 @@ pub struct Metrics {
     /// Number of syncs that took at least [`SlowSync::threshold`](crate::SlowSync::threshold). 0 if
     /// [`Options::slow_sync`](crate::Options::slow_sync) is not set.
     pub slow_syncs: u64,
-    /// Duration of each sync (`fdatasync`) of records, in nanoseconds.
+    /// Duration of each sync of records, in nanoseconds. A direct write includes its sync, so it counts here too.
     pub sync_latency_ns: Histogram,
     /// Duration of each write of records, in nanoseconds.
     pub write_latency_ns: Histogram,
@@ -69,7 +69,7 @@ impl Log {
     /// The operation in flight, if it writes or syncs records.
     pub(crate) fn commit_in_flight(&self) -> Option<Commit> {
         let (written_bytes, syncs) = match self.in_flight? {
-            InFlight::WriteGroup { end, .. } => (Some(end - self.active.written), false),
+            InFlight::WriteGroup { end, is_durable, .. } => (Some(end - self.active.written), is_durable),
             InFlight::SyncGroup { .. } => (None, true),
             _ => return None,
         };

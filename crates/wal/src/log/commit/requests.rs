@@ -36,6 +36,11 @@ impl CommitRequests {
         self.flush_to.max(self.sync_to).is_some_and(|to| active.written < to) && !self.is_sync_due
     }
 
+    /// Whether a sync is requested for the open group, and for nothing else.
+    pub(in crate::log) fn wants_durable_write(&self, active: &Active) -> bool {
+        active.durable == active.written && self.sync_to.is_some_and(|to| active.written < to)
+    }
+
     /// Whether a sync is requested for bytes that are written and not durable.
     pub(in crate::log) fn wants_sync(&self, active: &Active) -> bool {
         self.sync_to.is_some_and(|to| active.durable < to.min(active.written))

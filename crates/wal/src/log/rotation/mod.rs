@@ -4,16 +4,23 @@
 //! once its header is valid. So a valid header implies a complete head, and a crash before that leaves the log
 //! unchanged.
 //!
+//! A free file gets its head and its header under its old name, and the rename starts the segment. So a file with stale
+//! bytes never has a segment's name without a valid header.
+//!
 //! | Crash | Left on disk | Recovery |
 //! |---|---|---|
 //! | before the header is durable | a zero or torn header | removes the file, and recovers the old segment |
 //! | before `wal.meta` is durable | an activated segment without acknowledged records | continues it |
 //! | before the old file is truncated | an old file as long as its capacity | reads it up to `prev_end` |
 
+use std::ops::RangeInclusive;
+
 use samestep_replay_traits::Index;
 
 use crate::format::frame::{FLAG_CARRIED, FrameHeader, FrameKey, Kind, frame_bytes};
-use crate::format::{ALIGN, BLOCK_END, FLAG_PREV_TRUNCATES, FLAG_RECOVERY, SegmentHeader, to_u64};
+use crate::format::{
+    ALIGN, BLOCK_END, FLAG_PREV_TRUNCATES, FLAG_RECOVERY, FLAG_RECYCLED, SegmentHeader, to_u64,
+};
 use crate::id::{Lsn, SegmentId};
 use crate::log::buffer::{append_frame, distance};
 use crate::log::{Active, Log, MARK_BYTES};
@@ -84,20 +91,22 @@ impl Rotator {
     }
 
     /// Cancels the running rotation after a failed write. Returns the segment whose file must be removed, because even
-    /// its header may be on disk.
-    pub(super) fn abandon(&mut self) -> SegmentId {
-        self.running.take().expect("a rotation must be in progress").header.id
+    /// its header may be on disk. Also returns the other name that the file may have.
+    pub(super) fn abandon(&mut self) -> (SegmentId, Option<FileName>) {
+        let rotation = self.running.take().expect("a rotation must be in progress");
+        (rotation.header.id, rotation.source.free_file())
     }
 
     /// Advances the running rotation after a successful operation. Returns it if that was the last one.
-    fn complete_op(&mut self) -> Option<Rotation> {
+    fn complete_op(&mut self, number: u64) -> Option<Rotation> {
         let rotation = self.running.as_mut().expect("a rotation must be in progress");
-        match rotation.step.next() {
-            Some(_) if rotation.step == Step::WriteHead && rotation.relocated.is_some() => {}
-            Some(step) => rotation.step = step,
-            None => return self.running.take(),
+        if let (Step::Open, Source::Free(_)) = (rotation.step(), rotation.source) {
+            rotation.stale_end = number;
         }
-        None
+        if rotation.step() != Step::WriteHead || rotation.relocated.is_none() {
+            rotation.done += 1;
+        }
+        self.running.take_if(|rotation| rotation.done == rotation.source.steps().len())
     }
 }
 
@@ -109,36 +118,61 @@ struct Rotation {
     /// Relocated entries that are not all written yet.
     relocated: Option<Relocated>,
     view: SegmentIndex,
-    step: Step,
-    is_preallocated: bool,
+    source: Source,
+    /// Number of the source's steps that are complete.
+    done: usize,
+    /// The length of a free file before the rotation.
+    stale_end: u64,
     /// See [`RotationRequest::restarts`].
     restarts: bool,
 }
 
+/// The origin of the new segment's file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    New,
+    Spare,
+    Free(FileName),
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// Opens a preallocated file.
     Open,
     Create,
-    ZeroFill,
+    /// Gives the file its capacity.
+    Fill,
     WriteHead,
     SyncHead,
     SyncDir,
     WriteHeader,
     SyncHeader,
+    Rename,
 }
 
-impl Step {
-    fn next(self) -> Option<Self> {
+/// How a file is extended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fill {
+    /// Writing real zeros only pays if syncs are frequent.
+    Hole,
+    /// Zeros, for a driver without block operations.
+    PlainZeros,
+    Zeros,
+    /// The space is only reserved. For large groups, zeros would cost more than the updates of metadata that they save.
+    Allocate,
+}
+
+impl Source {
+    fn steps(self) -> &'static [Step] {
+        use Step::{Create, Fill, Open, Rename, SyncDir, SyncHead, SyncHeader, WriteHead, WriteHeader};
         match self {
-            Self::Create => Some(Self::ZeroFill),
-            Self::Open | Self::ZeroFill => Some(Self::WriteHead),
-            Self::WriteHead => Some(Self::SyncHead),
-            Self::SyncHead => Some(Self::SyncDir),
-            Self::SyncDir => Some(Self::WriteHeader),
-            Self::WriteHeader => Some(Self::SyncHeader),
-            Self::SyncHeader => None,
+            Self::New => &[Create, Fill, WriteHead, SyncHead, SyncDir, WriteHeader, SyncHeader],
+            Self::Spare => &[Open, WriteHead, SyncHead, SyncDir, WriteHeader, SyncHeader],
+            Self::Free(_) => &[Open, Fill, WriteHead, WriteHeader, SyncHeader, Rename, SyncDir],
         }
+    }
+
+    fn free_file(self) -> Option<FileName> {
+        if let Self::Free(file) = self { Some(file) } else { None }
     }
 }
 
@@ -156,25 +190,68 @@ impl Log {
             );
             let mut rotation = self.plan_rotation(request);
             if self.spare.take(rotation.header.id, rotation.header.capacity) {
-                rotation.step = Step::Open;
-                rotation.is_preallocated = true;
+                rotation.source = Source::Spare;
+            } else if rotation.header.is_recycled()
+                && let Some(file) = self.pending_ops.removals.take_free()
+            {
+                rotation.source = Source::Free(file);
             }
             self.rotator.running = Some(rotation);
         }
-        // Writing real zeros only pays if syncs are frequent.
-        let may_be_hole = !self.options.commit.is_durable_on_return();
-        self.rotator.running.as_mut().map(|rotation| rotation.next_op(may_be_hole))
+        let fill = self.fill();
+        self.rotator.running.as_mut().map(|rotation| rotation.next_op(fill))
     }
 
-    pub(super) fn complete_rotation_op(&mut self) {
-        if let Some(rotation) = self.rotator.complete_op() {
+    pub(super) fn complete_rotation_op(&mut self, number: u64) {
+        // Another program may have changed the free file.
+        let is_too_long =
+            self.rotator.running.as_ref().is_some_and(|rotation| number > rotation.header.capacity);
+        if is_too_long && self.give_up_free_file() {
+            return;
+        }
+        if let Some(rotation) = self.rotator.complete_op(number) {
             self.activate(rotation);
+        }
+    }
+
+    /// If the running rotation was opening a free file, makes it create a new file instead, and returns true.
+    pub(super) fn give_up_free_file(&mut self) -> bool {
+        let Some(rotation) = self.rotator.running.as_mut().filter(|rotation| rotation.done == 0) else {
+            return false;
+        };
+        let Some(file) = rotation.source.free_file() else { return false };
+        rotation.source = Source::New;
+        self.pending_ops.removals.add(vec![file]);
+        true
+    }
+
+    /// The lengths of a pruned file that are worth recycling. A short file would be mostly new.
+    pub(super) fn useful_free_bytes(&self) -> RangeInclusive<u64> {
+        let capacity = self.options.segment_bytes;
+        (capacity / 2).min(capacity.saturating_sub(FREE_ZEROS_BYTES_MAX))..=capacity
+    }
+
+    /// Whether the next segment will be a free file, so that none must be preallocated.
+    fn expects_free_file(&self) -> bool {
+        self.recycled_left > 0 && self.pending_ops.removals.has_free()
+    }
+
+    fn fill(&self) -> Fill {
+        if !self.options.commit.is_durable_on_return() {
+            Fill::Hole
+        } else if !self.has_block_ops() {
+            Fill::PlainZeros
+        } else if self.group_bytes_mean < LARGE_GROUP_BYTES {
+            Fill::Zeros
+        } else {
+            Fill::Allocate
         }
     }
 
     fn plan_rotation(&self, request: RotationRequest) -> Rotation {
         let id = self.active.id.next();
-        let key = FrameKey::new(self.log_id, id);
+        let recycled = if self.recycled_left > 0 { FLAG_RECYCLED } else { 0 };
+        let key = FrameKey::of_segment(self.log_id, id, recycled, self.active.chain);
         let first_index = request.first_index.unwrap_or(self.next_index());
         let mut head = Head { start: BLOCK_END, bytes: Vec::new(), key, chain: self.active.chain };
         for (&slot, state) in &self.carried.states {
@@ -202,7 +279,7 @@ impl Log {
         let recovery = if request.is_recovery { FLAG_RECOVERY } else { 0 };
         let truncates = if self.active.view.truncates() { FLAG_PREV_TRUNCATES } else { 0 };
         let header = SegmentHeader {
-            flags: recovery | truncates,
+            flags: recovery | truncates | recycled,
             log_id: self.log_id,
             id,
             base_lsn: Lsn::new(self.active.base_lsn.get() + self.active.end),
@@ -214,7 +291,7 @@ impl Log {
             head_end,
         };
         let (relocated, restarts) = (request.relocated, request.restarts);
-        Rotation { header, head, relocated, view, step: Step::Create, is_preallocated: false, restarts }
+        Rotation { header, head, relocated, view, source: Source::New, done: 0, stale_end: 0, restarts }
     }
 
     /// Switches to the new segment, whose header is durable. This seals the old segment.
@@ -224,9 +301,10 @@ impl Log {
             base_lsn: header.base_lsn,
             capacity: header.capacity,
             prev_chain: header.prev_chain,
+            stale_end: rotation.stale_end,
             ..Active::durable_until(
                 header.id,
-                self.log_id,
+                header.key(),
                 rotation.view,
                 header.head_end,
                 rotation.head.chain,
@@ -234,6 +312,9 @@ impl Log {
         };
         self.rotator.in_place = None;
         self.metrics.rotations += 1;
+        self.recycled_left = self.recycled_left.saturating_sub(1);
+        self.pending_ops.removals.handle_rotation();
+        self.buffer.forget_lead();
         let old = std::mem::replace(&mut self.active, new);
         if header.first_index < old.view.next_index() {
             self.truncations.push(header.first_index);
@@ -247,6 +328,7 @@ impl Log {
         }
         let sealed = Sealed {
             id: old.id,
+            key: old.key,
             first_index: old.view.first_index(),
             live_end: old.view.next_index().min(header.first_index),
             end: old.end,
@@ -276,23 +358,47 @@ impl Log {
 }
 
 impl Rotation {
-    fn next_op(&mut self, may_be_hole: bool) -> Op {
-        if self.step == Step::WriteHead {
-            self.fill_head();
+    fn step(&self) -> Step {
+        self.source.steps()[self.done]
+    }
+
+    fn next_op(&mut self, method: Fill) -> Op {
+        let (segment, capacity) = (FileName::Segment(self.header.id), self.header.capacity);
+        let file = self.source.free_file().unwrap_or(segment);
+        let missing = capacity - self.stale_end;
+        loop {
+            if self.step() == Step::WriteHead {
+                self.fill_head();
+            }
+            let is_needless = match self.step() {
+                Step::Fill => missing == 0,
+                Step::WriteHead => self.head.bytes.is_empty(),
+                // A spare is durable already.
+                Step::SyncHead => self.source == Source::Spare && self.head.end() == BLOCK_END,
+                _ => false,
+            };
+            if !is_needless {
+                break;
+            }
+            self.done += 1;
         }
-        if self.step == Step::WriteHead && self.head.bytes.is_empty() {
-            // A preallocated file is durable already.
-            self.step = if self.is_preallocated { Step::SyncDir } else { Step::SyncHead };
-        }
-        let file = FileName::Segment(self.header.id);
-        match self.step {
+        match self.step() {
             Step::Open => Op::Open { file },
             Step::Create => Op::Create { file },
-            Step::ZeroFill => Op::WriteZeros { file, len: self.header.capacity, may_be_hole },
+            Step::Fill => match method {
+                Fill::Hole | Fill::PlainZeros => {
+                    Op::WriteZeros { file, len: capacity, may_be_hole: method == Fill::Hole }
+                }
+                Fill::Zeros if file == segment || missing <= FREE_ZEROS_BYTES_MAX => {
+                    Op::FillZeros { file, offset: self.stale_end, len: missing }
+                }
+                Fill::Zeros | Fill::Allocate => Op::Allocate { file, len: capacity },
+            },
             Step::WriteHead => self.head.take(file),
             Step::SyncHead | Step::SyncHeader => Op::SyncData { file },
             Step::SyncDir => Op::SyncDir,
             Step::WriteHeader => Op::WriteAt { file, offset: 0, buf: self.header.encode() },
+            Step::Rename => Op::Rename { from: file, to: segment },
         }
     }
 
@@ -331,7 +437,7 @@ impl Head {
             durable_distance: distance(offset),
             ..header
         };
-        self.chain = append_frame(&mut self.bytes, &self.key, offset, &header, payload);
+        self.chain = append_frame(&mut self.bytes, self.key, offset, &header, payload);
     }
 
     fn end(&self) -> u64 {
@@ -360,6 +466,10 @@ fn frame_header(kind: Kind, index: Index, aux: u64, slot: u16, flags: u8) -> Fra
     }
 }
 
+/// The size of groups from which new files are not filled with zeros.
+const LARGE_GROUP_BYTES: u64 = 192 << 10;
+/// Maximum number of zeros with which a rotation extends a free file. Appends wait for them.
+const FREE_ZEROS_BYTES_MAX: u64 = 1 << 20;
 /// Approximate size of one write of a head.
 const HEAD_WRITE_BYTES: usize = 1 << 20;
 /// Maximum number of bytes by which a segment grows because of large states.

@@ -5,6 +5,8 @@
 //! default, the log performs one slice now and then between its own operations. With
 //! [`Options::prepares_segments`](crate::Options::prepares_segments), a separate thread performs all of them.
 //!
+//! If groups are large, the file is only allocated. If there is a free file, no spare is needed.
+//!
 //! A rotation completes an unfinished spare first. If preallocation fails, the rotation fills the file itself.
 
 use std::io;
@@ -12,7 +14,8 @@ use std::io;
 use crate::format::to_usize;
 use crate::id::SegmentId;
 use crate::log::Log;
-use crate::op::{FileName, Op};
+use crate::log::rotation::Fill;
+use crate::op::{FileName, Op, ZERO_WRITE_BYTES};
 
 /// The state of the preallocated file for the segment after the newest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,8 +48,8 @@ pub(in crate::log) struct Filling {
     filled: u64,
     /// Number of zeros at which the present slice ends.
     slice_end: u64,
-    /// Maximum size of one write after the first slice.
-    write_bytes_max: u64,
+    /// How the present slice is filled.
+    fill: Fill,
     step: Step,
     is_in_flight: bool,
 }
@@ -91,6 +94,9 @@ impl Log {
             panic!("`handle_spare_completion` needs an operation of `poll_spare_op` in flight")
         };
         self.spare = filling.complete(outcome);
+        if outcome.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull) {
+            self.pending_ops.removals.handle_no_space();
+        }
     }
 
     /// Reports that operations of [`Self::poll_spare_op`] will not be performed any more. The log then creates new
@@ -108,12 +114,7 @@ impl Log {
         is_filling && self.rotator.is_requested() && self.health.is_usable()
     }
 
-    /// Makes each slice one operation, for a driver that splits it into small writes itself.
-    pub(crate) fn preallocate_whole_slices(&mut self) {
-        self.zero_write_bytes = SLICE_BYTES;
-    }
-
-    /// Whether the operation in flight concerns the spare. If it is a write, it has only zeros.
+    /// Whether the operation in flight concerns the spare.
     pub(crate) fn is_preallocating(&self) -> bool {
         matches!(self.spare, Spare::Filling(Filling { is_in_flight: true, .. }))
     }
@@ -143,7 +144,7 @@ impl Log {
                 let is_due = self.active.end >= self.active.capacity / 2 && self.active.id.get() > 0;
                 let rotates = self.rotator.is_busy();
                 // A pending operation may remove a file of the same name.
-                is_due && !rotates && !self.pending_ops.are_pending()
+                is_due && !rotates && !self.expects_free_file() && !self.pending_ops.are_pending()
             }
         }
     }
@@ -151,10 +152,13 @@ impl Log {
     fn next_spare_op(&mut self) -> Op {
         let mut filling = match self.spare {
             Spare::Filling(filling) => filling,
-            _ => Filling::new(self.active.id.next(), self.options.segment_bytes, self.zero_write_bytes),
+            _ => Filling::new(self.active.id.next(), self.options.segment_bytes, self.fill()),
         };
         if filling.is_between_slices() {
-            filling.slice_end = filling.capacity.min(filling.filled + self.slice_bytes());
+            filling.fill = self.fill();
+            let slice_bytes =
+                if filling.fill == Fill::Allocate { filling.capacity } else { self.slice_bytes() };
+            filling.slice_end = filling.capacity.min(filling.filled + slice_bytes);
         }
         self.spare = Spare::Filling(Filling { is_in_flight: true, ..filling });
         filling.op()
@@ -189,16 +193,8 @@ impl Spare {
 }
 
 impl Filling {
-    fn new(id: SegmentId, capacity: u64, write_bytes_max: u64) -> Self {
-        Self {
-            id,
-            capacity,
-            filled: 0,
-            slice_end: 0,
-            write_bytes_max,
-            step: Step::Create,
-            is_in_flight: false,
-        }
+    fn new(id: SegmentId, capacity: u64, fill: Fill) -> Self {
+        Self { id, capacity, filled: 0, slice_end: 0, fill, step: Step::Create, is_in_flight: false }
     }
 
     fn is_between_slices(self) -> bool {
@@ -214,6 +210,8 @@ impl Filling {
         let (file, len) = (FileName::Segment(self.id), self.write_bytes());
         match self.step {
             Step::Create => Op::Create { file },
+            Step::Write if self.fill == Fill::Allocate => Op::Allocate { file, len: self.capacity },
+            Step::Write if self.fill == Fill::Zeros => Op::FillZeros { file, offset: self.filled, len },
             Step::Write if self.filled == 0 => Op::WriteZeros { file, len, may_be_hole: false },
             Step::Write => Op::WriteAt { file, offset: self.filled, buf: vec![0; to_usize(len)] },
             Step::Sync => Op::SyncData { file },
@@ -224,7 +222,8 @@ impl Filling {
 
     /// Size of the next write. [`Op::WriteZeros`] has no offset, so it can fill only the first slice.
     fn write_bytes(self) -> u64 {
-        if self.filled == 0 { self.slice_end } else { self.write_bytes_max.min(self.slice_end - self.filled) }
+        let rest = self.slice_end - self.filled;
+        if self.fill == Fill::PlainZeros && self.filled > 0 { ZERO_WRITE_BYTES.min(rest) } else { rest }
     }
 
     fn complete(mut self, outcome: &io::Result<u64>) -> Spare {

@@ -50,6 +50,11 @@ impl Control {
             match op {
                 Op::WriteAt { file: FileName::Segment(_), .. } => control.pass(Event::Write)?,
                 Op::SyncData { file: FileName::Segment(_) } => control.pass(Event::Sync)?,
+                Op::WriteBlocks { .. } => {
+                    control.pass(Event::Write)?;
+                    let written = disk.perform(op)?;
+                    return control.pass(Event::Sync).map(|()| written).map_err(io::Error::other);
+                }
                 _ => {}
             }
             disk.perform(op)
@@ -106,6 +111,7 @@ fn metadata_of(found: &fs::Metadata) -> Metadata {
     let mut metadata =
         Metadata::new(if found.is_dir() { FileKind::Directory } else { FileKind::File }, found.len());
     metadata.id = Some(found.ino());
+    metadata.links = Some(found.nlink());
     metadata.mode = Some(found.mode() & 0o7777);
     metadata
 }
@@ -141,8 +147,11 @@ impl StorageProvider for Storage {
     }
 
     fn list(&self, path: &Path) -> impl Future<Output = io::Result<Vec<DirEntry>>> + use<> {
-        let entry =
-            |entry: io::Result<fs::DirEntry>| Ok(DirEntry { name: entry?.file_name(), kind: FileKind::File });
+        let entry = |entry: io::Result<fs::DirEntry>| {
+            let entry = entry?;
+            let kind = if entry.file_type()?.is_file() { FileKind::File } else { FileKind::Other };
+            Ok(DirEntry { name: entry.file_name(), kind })
+        };
         std::future::ready(
             fs::read_dir(self.root.join(path)).and_then(|entries| entries.map(entry).collect()),
         )

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::rc::Rc;
 
 use samestep_wal::{
-    AsyncFollower, AsyncWal, Entry, Error, Follower, Index, LocalFollower, LocalWal, Metrics, NewRecord,
-    OpenError, Options, RecoveryReport, SendFollower, SendWal, SnapshotMark, StdDisk, Wal,
+    AsyncFollower, AsyncReader, AsyncWal, Entry, Error, Follower, Index, LocalFollower, LocalWal, Metrics,
+    NewRecord, OpenError, Options, Reader, RecoveryReport, SendFollower, SendWal, SnapshotMark, StdDisk, Wal,
 };
 
 use super::files::{Control, Storage, Tasks, blocking};
@@ -35,6 +35,8 @@ pub(super) enum AnyFollower {
     Send(SendFollower<Hooked<StdDisk>>),
     Local(LocalFollower<Storage>),
     Async(AsyncFollower<Storage>, Rc<RefCell<AsyncWal<Storage>>>),
+    Reader(Reader<Hooked<StdDisk>>),
+    AsyncReader(AsyncReader<Storage>),
 }
 
 /// Makes a call that all handles have. `SendWal` has it only through `run` if the last token says so.
@@ -58,8 +60,10 @@ impl Handle {
         control: &Control,
         options: Options,
     ) -> Result<(Self, RecoveryReport), OpenError> {
-        let (disk, storage) =
+        let (mut disk, storage) =
             (control.disk(&root.join("log")), Storage { root: root.to_owned(), control: control.clone() });
+        // The two handles for threads have one driver, so each of them checks one kind of disk.
+        disk.has_block_ops = kind == Kind::Threads;
         match kind {
             Kind::Threads => Wal::open_on(disk, options).map(|(wal, report)| (Self::Threads(wal), report)),
             Kind::Send => {
@@ -142,6 +146,17 @@ impl Handle {
         }
     }
 
+    /// A reader that does not need its handle. `LocalWal` has only followers.
+    pub(super) async fn reader(&self, from: u64) -> AnyFollower {
+        match self {
+            Self::Threads(wal) => AnyFollower::Reader(wal.reader(Index::new(from)).unwrap()),
+            Self::Async(wal) => {
+                AnyFollower::AsyncReader(wal.borrow_mut().reader(Index::new(from)).await.unwrap())
+            }
+            Self::Send(_) | Self::Local(_) => self.follow(from),
+        }
+    }
+
     pub(super) async fn close(self) -> Result<(), Error> {
         match self {
             Self::Threads(wal) => Ok(wal.close()?),
@@ -160,6 +175,8 @@ impl AnyFollower {
             Self::Send(follower) => follower.next_entry().await.map(Some),
             Self::Local(follower) => follower.next_entry().await.map(Some),
             Self::Async(follower, wal) => Ok(follower.next_entry_owned(&wal.borrow()).await?),
+            Self::Reader(reader) => Ok(reader.next_entry_owned()?),
+            Self::AsyncReader(reader) => Ok(reader.next_entry_owned().await?),
         }
     }
 

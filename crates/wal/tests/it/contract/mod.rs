@@ -4,6 +4,7 @@
 
 mod files;
 mod handles;
+mod recycling;
 
 use std::fs;
 use std::io::ErrorKind;

@@ -1,0 +1,84 @@
+//! The rules of the block operations that the drivers over `std` and over a provider share.
+
+use std::io;
+use std::ops::Range;
+
+use samestep_provider_traits::{Metadata, Space};
+
+use crate::format::{BLOCK_BYTES, BLOCK_END, to_usize};
+
+/// The second descriptor of a segment, whose writes bypass the page cache and include their sync.
+#[derive(Debug, Default)]
+pub(super) enum Direct<F> {
+    #[default]
+    Untried,
+    Open(F),
+    /// The file's writes go through the page cache.
+    Refused,
+}
+
+/// Whether a direct write failed because the file system or the device does not accept it.
+pub(super) fn is_refusal(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported)
+}
+
+/// The error of a sync that is part of a write. Whatever its cause is, a retry must not follow it.
+pub(super) fn failed_sync(error: io::Error) -> io::Error {
+    io::Error::other(error)
+}
+
+/// Splits `range` into the bytes before its whole blocks, those blocks, and the bytes after them.
+pub(super) fn split(range: Range<u64>) -> [Range<u64>; 3] {
+    let start = range.start.next_multiple_of(BLOCK_END).min(range.end);
+    let end = (range.end - range.end % BLOCK_END).max(start);
+    [range.start..start, start..end, end..range.end]
+}
+
+/// The offsets and lengths of writes that cover `range`.
+pub(super) fn parts(range: Range<u64>, part_bytes: u64) -> impl Iterator<Item = (u64, usize)> {
+    let end = range.end;
+    range.step_by(to_usize(part_bytes)).map(move |offset| (offset, to_usize(part_bytes.min(end - offset))))
+}
+
+/// Makes `zeros` a buffer with [`ZEROS_BYTES`] at an aligned address, and returns their position. They are never
+/// written, so they usually need no memory.
+pub(super) fn aligned_zeros(zeros: &mut Vec<u8>) -> usize {
+    if zeros.is_empty() {
+        *zeros = vec![0; to_usize(ZEROS_BYTES) + BLOCK_BYTES];
+    }
+    zeros.as_ptr().addr().wrapping_neg() % BLOCK_BYTES
+}
+
+/// Returns the length of a pruned file if it may be overwritten. `space` is that of its disk.
+pub(super) fn check_free(
+    file: &Metadata,
+    is_regular: bool,
+    has_reader: bool,
+    space: Space,
+) -> io::Result<u64> {
+    // The user may have pruned to make space for other files. A file system without a limit reports no size.
+    if space.total > 0 && space.available < file.len.saturating_mul(2) {
+        return Err(io::ErrorKind::StorageFull.into());
+    }
+    // A mapped segment is read-only, and its mapping can outlive the log.
+    let is_writable = file.mode.is_none_or(|mode| mode & 0o200 != 0);
+    let is_unused = is_regular && is_writable && file.links == Some(1) && !has_reader;
+    if is_unused { Ok(file.len) } else { Err(io::ErrorKind::ResourceBusy.into()) }
+}
+
+/// Maximum size of one write of zeros.
+pub(super) const ZEROS_BYTES: u64 = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use samestep_provider_traits::{FileKind, Metadata, Space};
+
+    #[test]
+    fn no_file_is_kept_on_a_nearly_full_disk() {
+        let mut file = Metadata::new(FileKind::File, 100);
+        file.links = Some(1);
+        let spaces = [Space::new(900, 199), Space::new(900, 200), Space::new(0, 0)];
+        let kept = spaces.map(|space| super::check_free(&file, true, false, space).ok());
+        assert_eq!(kept, [None, Some(100), Some(100)]);
+    }
+}

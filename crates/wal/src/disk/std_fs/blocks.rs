@@ -1,0 +1,138 @@
+//! Direct writes and recycled files.
+
+use std::ffi::CString;
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::sync::PoisonError;
+
+use rustix::fs::{AtFlags, FileType};
+use samestep_provider_traits::Space;
+
+use super::{StdDisk, check_no_segment};
+use crate::disk::blocks::{
+    Direct, ZEROS_BYTES, aligned_zeros, check_free, failed_sync, is_refusal, parts, split,
+};
+use crate::disk::links;
+use crate::format::to_u64;
+use crate::id::SegmentId;
+use crate::op::FileName;
+
+impl StdDisk {
+    pub(super) fn write_blocks(&mut self, file: FileName, offset: u64, blocks: &[u8]) -> io::Result<()> {
+        if let Some(handle) = self.files.get(&file)
+            && handle
+                .name
+                .as_ref()
+                .is_some_and(|(_, check)| check.is_hidden_by(offset + to_u64(blocks.len())))
+        {
+            handle.verify_name(self.directory.get()?).map_err(failed_sync)?;
+        }
+        if !self.write_directly(file, offset, blocks)? {
+            self.file_to_write(file)?.write_all_at(blocks, offset)?;
+            self.file(file)?.sync_data().map_err(failed_sync)?;
+        }
+        self.files[&file].verify_name(self.directory.get()?).map_err(failed_sync)
+    }
+
+    /// Cached pages would slow down the direct writes of records, so whole blocks of zeros are written directly too.
+    pub(super) fn fill_zeros(&mut self, file: FileName, range: Range<u64>) -> io::Result<()> {
+        let mut zeros = std::mem::take(&mut self.zeros);
+        let (first, [before, blocks, after]) = (aligned_zeros(&mut zeros), split(range.clone()));
+        self.write_zeros(file, before)?;
+        for (offset, len) in parts(blocks.clone(), ZEROS_BYTES) {
+            if !self.write_directly(file, offset, &zeros[first..first + len])? {
+                self.write_zeros(file, offset..blocks.end)?;
+                break;
+            }
+        }
+        self.zeros = zeros;
+        self.write_zeros(file, after)?;
+        self.raise_len(file, range.end);
+        Ok(())
+    }
+
+    pub(super) fn allocate(&mut self, file: FileName, len: u64) -> io::Result<()> {
+        match reserve(self.file_to_write(file)?, len) {
+            // A seccomp filter may deny the call.
+            Err(error) if is_refusal(&error) || error.kind() == io::ErrorKind::PermissionDenied => {
+                self.fill_zeros(file, links::len(self.file(file)?)?.min(len)..len)
+            }
+            reserved => reserved.map(|()| self.raise_len(file, len)),
+        }
+    }
+
+    /// The rename comes before the checks, so that no reader and no link can be added after them.
+    pub(super) fn recycle(&mut self, id: SegmentId) -> io::Result<u64> {
+        let (segment, free) = (FileName::Segment(id), FileName::Free(id).to_string());
+        self.files.remove(&segment);
+        let directory = self.directory.get()?;
+        directory.rename(&segment.to_string(), &free)?;
+        let segments = self.shared.segments.lock().unwrap_or_else(PoisonError::into_inner);
+        let has_reader = segments.get(&id).is_some_and(|file| file.strong_count() > 0);
+        drop(segments);
+        let stat = rustix::fs::statat(directory, &free, AtFlags::SYMLINK_NOFOLLOW)?;
+        let is_regular = FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile;
+        let found = rustix::fs::fstatvfs(directory)?;
+        let [total, available] =
+            [found.f_blocks, found.f_bavail].map(|blocks| blocks.saturating_mul(found.f_frsize));
+        let is_used = has_reader || self.shared.maps.get(id).is_some();
+        check_free(&links::of_stat(&stat), is_regular, is_used, Space::new(total, available))
+    }
+
+    pub(super) fn rename(&mut self, from: FileName, to: FileName) -> io::Result<()> {
+        let (directory, name) = (self.directory.get()?, to.to_string());
+        if let Ok(existing) = directory.open_file(&name, false) {
+            check_no_segment(&existing)?;
+        }
+        directory.rename(&from.to_string(), &name)?;
+        if let Some(mut handle) = self.files.remove(&from) {
+            if let Some((checked, _)) = &mut handle.name {
+                *checked = CString::new(name)?;
+            }
+            self.files.insert(to, handle);
+        }
+        Ok(())
+    }
+
+    /// Writes `blocks` durably, past the page cache. Returns `false` if the file does not accept such writes.
+    fn write_directly(&mut self, file: FileName, offset: u64, blocks: &[u8]) -> io::Result<bool> {
+        let Some(handle) = self.files.get_mut(&file).filter(|handle| handle.is_writable) else {
+            return Ok(false);
+        };
+        if matches!(handle.direct, Direct::Untried) {
+            // Another program may have put another file under the name.
+            let id = |file: &File| links::fstat(file).ok().map(|found| found.id);
+            let opened = self.directory.get()?.open_direct(&file.to_string()).ok();
+            handle.direct =
+                opened.filter(|direct| id(direct) == id(&handle.file)).map_or(Direct::Refused, Direct::Open);
+        }
+        let Direct::Open(direct) = &handle.direct else { return Ok(false) };
+        match direct.write_all_at(blocks, offset) {
+            Err(error) if is_refusal(&error) => {
+                handle.direct = Direct::Refused;
+                Ok(false)
+            }
+            written => written.map(|()| true),
+        }
+    }
+
+    fn raise_len(&mut self, file: FileName, len: u64) {
+        if let Some((_, check)) = self.files.get_mut(&file).and_then(|handle| handle.name.as_mut()) {
+            check.len_min = check.len_min.max(len);
+        }
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn reserve(file: &File, len: u64) -> io::Result<()> {
+    Ok(rustix::io::retry_on_intr(|| {
+        rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, len)
+    })?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn reserve(_: &File, _: u64) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}

@@ -1,0 +1,217 @@
+//! Segments in the files of pruned ones, direct writes, and the newest groups in memory.
+
+use samestep_test_support::size;
+use samestep_wal::{FileName, Index, Op, OpenError, OpenOutcome, Options, SegmentId, Wal};
+
+use crate::model::{ByIndex, contents};
+use crate::support::disk::{Fault, FaultOn, Image, SimDisk, Tear, crash_images};
+use crate::support::hooked::Hooked;
+use crate::support::small;
+
+/// Fills segment 1 with `old`, prunes it, and begins segment 3 in its file.
+fn recycle(disk: &SimDisk, old: &[u8]) -> Wal<SimDisk> {
+    let wal = prune(disk, old);
+    wal.rotate().unwrap();
+    assert_eq!(disk.0.borrow().recycled, 1);
+    wal
+}
+
+fn prune(disk: &SimDisk, old: &[u8]) -> Wal<SimDisk> {
+    let (wal, _) = Wal::open_on(disk.clone(), small().segment_bytes(16 << 10)).unwrap();
+    wal.append(old).unwrap();
+    wal.rotate().unwrap();
+    wal.append(b"second").unwrap();
+    wal.prune_through(Index::new(1)).unwrap();
+    wal
+}
+
+fn third() -> String {
+    FileName::Segment(SegmentId::new(3)).to_string()
+}
+
+fn open(image: &Image) -> Result<Wal<SimDisk>, OpenError> {
+    Wal::open_on(SimDisk::from_image(image), Options::default()).map(|(wal, _)| wal)
+}
+
+/// A frame for `offset` in `segment` of version 1, which says that everything before it is durable.
+fn forge(segment: u64, offset: u64) -> Vec<u8> {
+    let mut frame = vec![0; 40];
+    frame[32..37].copy_from_slice(&[0xff, 0xff, 0xff, 0xff, 5]);
+    let covered =
+        [&b"samestep-wal-tst"[..], &segment.to_le_bytes(), &offset.to_le_bytes(), &frame[4..]].concat();
+    frame[..4].copy_from_slice(&crc32fast::hash(&covered).to_le_bytes());
+    frame
+}
+
+#[test]
+fn frames_that_are_forged_in_old_payloads_prove_nothing() {
+    let forged =
+        |segment| (0..200).flat_map(move |number| forge(segment, 4136 + 40 * number)).collect::<Vec<_>>();
+    let disk = SimDisk::default();
+    let wal = recycle(&disk, &forged(3));
+    let crashed = disk.image();
+    assert_eq!(open(&crashed).unwrap().next_index(), wal.next_index());
+
+    // The forgery is good: in a segment of version 1, it would keep the log from opening.
+    let disk = SimDisk::default();
+    let (_wal, _) = Wal::open_on(disk.clone(), small().segment_bytes(16 << 10)).unwrap();
+    let mut image = disk.image();
+    image.get_mut(&FileName::Segment(SegmentId::FIRST).to_string()).unwrap()[4136..][..8000]
+        .copy_from_slice(&forged(1));
+    assert!(matches!(open(&image), Err(OpenError::Corrupt(_))));
+}
+
+/// The last sector of the new record is lost, and the old one differs from it in one bit.
+#[test]
+fn a_stale_sector_that_resembles_a_flip_is_a_torn_write() {
+    for bit in (0..512 * 8).step_by(size(397, 1)) {
+        let (disk, mut payload) = (SimDisk::default(), vec![0xa5; 984]);
+        let wal = recycle(&disk, &payload);
+        let before = disk.image();
+        payload[472 + bit / 8] ^= 1 << (bit % 8);
+        wal.append(&payload).unwrap();
+        let mut torn = disk.image();
+        torn.get_mut(&third()).unwrap()[4608..5120].copy_from_slice(&before[&third()][4608..5120]);
+        assert_eq!(open(&torn).unwrap().next_index().get(), 3, "bit {bit}");
+    }
+}
+
+#[test]
+fn corruption_of_a_proven_record_is_reported() {
+    let disk = SimDisk::default();
+    let wal = recycle(&disk, &[0xa5; 11_000]);
+    let stale = disk.image()[&third()].clone();
+    wal.append(&[0xa5; 984]).unwrap();
+    wal.append(b"proof").unwrap();
+    let crashed = disk.image();
+    let flips = (4096 * 8..5120 * 8)
+        .step_by(size(61, 1))
+        .map(|bit| (bit / 8, vec![crashed[&third()][bit / 8] ^ 1 << (bit % 8)]));
+    for (at, bytes) in flips.chain([(4096, stale[4096..4608].to_vec())]) {
+        let mut image = crashed.clone();
+        image.get_mut(&third()).unwrap()[at..][..bytes.len()].copy_from_slice(&bytes);
+        assert!(matches!(open(&image), Err(OpenError::Corrupt(_))), "byte {at}");
+    }
+}
+
+/// `wal.meta` is older than the segment, so only its frames show that it was in use.
+#[test]
+fn a_lost_header_before_acknowledged_records_is_reported() {
+    let disk = SimDisk::default();
+    let wal = prune(&disk, b"first");
+    let mut image = disk.image();
+    wal.rotate().unwrap();
+    wal.append(b"third").unwrap();
+    image.insert(third(), [&[0; 4096], &disk.image()[&third()][4096..]].concat());
+    assert!(matches!(open(&image), Err(OpenError::Corrupt(_))));
+}
+
+#[test]
+fn no_pruned_byte_outlasts_a_close() {
+    let has_secret =
+        |disk: &SimDisk| disk.image().values().any(|file| file.windows(6).any(|bytes| bytes == b"secret"));
+    for kills in [false, true] {
+        let disk = SimDisk::default();
+        let mut wal = recycle(&disk, &b"secret".repeat(1900));
+        wal.append(b"third").unwrap();
+        assert!(has_secret(&disk));
+        if kills {
+            disk.kill(wal);
+            (wal, _) = Wal::open_on(disk.clone(), Options::default().segment_bytes(16 << 10)).unwrap();
+        }
+        wal.close().unwrap();
+        assert!(!has_secret(&disk));
+        assert_eq!(Wal::open_on(disk, small()).unwrap().1.outcome, OpenOutcome::Clean);
+    }
+}
+
+/// The kill comes after the rotation, and before the old segment is cut to its end.
+#[test]
+fn an_open_cuts_the_stale_bytes_off_a_sealed_segment() {
+    let disk = SimDisk::default();
+    let wal = recycle(&disk, &[0xa5; 11_000]);
+    wal.append(b"third").unwrap();
+    let uncut = disk.image()[&third()].clone();
+    wal.rotate().unwrap();
+    let mut image = disk.image();
+    let cut = image.insert(third(), uncut).unwrap();
+    let killed = SimDisk::from_image(&image);
+    let _opened = Wal::open_on(killed.clone(), small()).unwrap();
+    assert!(killed.image()[&third()] == cut);
+}
+
+/// A direct write syncs only its own bytes.
+#[test]
+fn a_sync_after_a_flush_covers_both_groups() {
+    let disk = SimDisk::default();
+    let (wal, _) = Wal::open_on(disk.clone(), small()).unwrap();
+    let _flushed = wal.append_ticket(b"flushed").unwrap();
+    wal.flush().unwrap();
+    assert!(wal.reader(Index::new(1)).unwrap().next_entry().unwrap().is_none(), "it is not durable yet");
+    assert!(wal.follow(Index::new(1)).next_entry(&wal).unwrap().is_none());
+    wal.append(b"synced").unwrap();
+    let seen = disk.image();
+    assert_eq!(crash_images(&disk.0.borrow(), Tear::Sectors, 9), [seen]);
+}
+
+#[test]
+fn free_files_are_few_and_go_at_an_open_or_on_a_full_disk() {
+    let free = |disk: &SimDisk| disk.image().keys().filter(|name| name.starts_with("free-")).count();
+    let disk = SimDisk::default();
+    let (wal, _) = Wal::open_on(disk.clone(), small().force_rotate_every(1)).unwrap();
+    for _ in 0..6 {
+        wal.append(b"entry").unwrap();
+    }
+    wal.prune_through(Index::new(4)).unwrap();
+    assert_eq!(free(&disk), 2);
+
+    let killed = SimDisk::from_image(&disk.image());
+    let _opened = Wal::open_on(killed.clone(), small()).unwrap();
+    assert_eq!(free(&killed), 0);
+
+    let kind = std::io::ErrorKind::StorageFull;
+    disk.set_fault(Some(Fault { on: FaultOn::Write, at: 0, more: 0, kind, lands: 0 }));
+    wal.append(b"refused").unwrap_err();
+    wal.prune_through(Index::new(5)).unwrap();
+    assert_eq!(free(&disk), 0);
+}
+
+/// The groups have all sizes around the limits of the buffers, and pass through recycled files.
+#[test]
+fn a_follower_at_the_end_reads_no_file() {
+    let disk = SimDisk::default();
+    let (mut wal, _) = Wal::open_on(disk.clone(), small().segment_bytes(4 << 20)).unwrap();
+    let (mut follower, mut held) = (wal.follow(Index::new(1)), Vec::new());
+    for number in 0..size(40_u8, 250) {
+        let len = (1 << (number % 21)) - usize::from(number % 3 * 20).min(1 << (number % 21));
+        let index = wal.append(&vec![number; len]).unwrap();
+        wal.prune_through(Index::new(index.get() - 1)).unwrap();
+        disk.take_trace();
+        held.push((follower.next_entry_owned(&wal).unwrap().unwrap().payload, vec![number; len]));
+        assert_eq!(disk.take_trace(), [], "{len} bytes");
+    }
+    assert!(held.iter().all(|(read, written)| read == written), "no buffer is reused while it is held");
+    let on_disk = contents(&mut open(&disk.image()).unwrap(), ByIndex::No).unwrap();
+    assert_eq!(contents(&mut wal, ByIndex::Too).unwrap(), on_disk);
+}
+
+#[test]
+fn a_growing_log_writes_zeros_only_while_its_groups_are_small() {
+    for (bytes, wants_zeros) in [(30 << 10, true), (300 << 10, false)] {
+        let (fills, filled) = std::sync::mpsc::channel();
+        let mut disk = Hooked::new(move |op| {
+            if let Op::FillZeros { file, .. } | Op::Allocate { file, .. } = op
+                && *file == FileName::Segment(SegmentId::new(3))
+            {
+                fills.send(matches!(op, Op::FillZeros { .. })).unwrap();
+            }
+            Ok(())
+        });
+        disk.has_block_ops = true;
+        let wal = disk.open(small().segment_bytes(1 << 20));
+        for _ in 0..(5 << 19) / bytes {
+            wal.append(&vec![1; bytes]).unwrap();
+        }
+        assert_eq!(filled.try_iter().collect::<std::collections::BTreeSet<_>>(), [wants_zeros].into());
+    }
+}
