@@ -36,7 +36,8 @@ fn shop(test: &mut Test, work: Work, down_at: Duration) {
     test.client("user", move |node| async move {
         for number in 1..=100 {
             node.time().sleep_until(number * TICK - TICK / 2).await;
-            let _stream = node.time().timeout(TICK / 2, node.connect("server:80")).await;
+            let request = async { node.connect("server:80").await?.read(vec![0]).await.0 };
+            let _answer = node.time().timeout(TICK / 2, request).await;
         }
         node.sleep(TICK).await;
         Ok(())
