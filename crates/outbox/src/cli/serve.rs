@@ -127,7 +127,8 @@ impl Arguments {
 
         let counted = connections.clone();
         let gauges = Arc::new(move || counted.gauges().into_iter().chain(expiry).collect());
-        let routes = Routes::new(&outbox, token.as_deref(), connections.streams_max(), gauges);
+        let routes =
+            Routes::new(&outbox, token.as_deref(), connections.streams_max(), gauges, listener.local_addr()?);
         let graceful = GracefulShutdown::new();
         let stop = async {
             stop_signal.await;

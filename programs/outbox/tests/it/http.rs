@@ -140,6 +140,26 @@ fn a_page_of_another_origin_changes_nothing() {
 }
 
 #[test]
+fn a_name_that_points_at_the_loopback_port_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_server, client) = start_alone(directory.path());
+    let port = client.servers[0].rsplit(':').next().unwrap();
+    for (host, status) in [
+        (format!("shop.test:{port}"), "403"),
+        (format!("localhost.shop.test:{port}"), "403"),
+        (format!("localhost:{port}"), "200"),
+        (format!("127.0.0.1:{port}"), "200"),
+        (format!("[::1]:{port}"), "200"),
+        ("shop.test".to_owned(), "200"),
+    ] {
+        let mut stream = TcpStream::connect(&client.servers[0]).unwrap();
+        write!(stream, "{SUBSCRIBE} HTTP/1.0\r\nHost: {host}\r\n\r\n").unwrap();
+        let line = BufReader::new(stream).lines().next().unwrap().unwrap();
+        assert!(line.contains(status), "{host}: {line}");
+    }
+}
+
+#[test]
 fn an_event_stream_forbids_proxies_to_buffer_it() {
     let directory = tempfile::tempdir().unwrap();
     let (_server, client) = start_alone(directory.path());
