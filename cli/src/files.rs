@@ -34,6 +34,7 @@ impl Files {
     pub(crate) fn of_failure(directory: &Path, mut given: Selection) -> Result<Self> {
         let record = read_json(&directory.join(RECORD))?;
         let directory = directory.canonicalize()?;
+        given.is_of_failure = true;
         if given.files.is_empty() {
             given.files = find_recorded(&record, &directory)
                 .ok_or("the Compose file of this failure is gone: name it with -f")?;
@@ -101,7 +102,7 @@ impl Files {
 
     /// The options of `docker compose` that select the project, each after a space.
     pub(crate) fn options(&self) -> String {
-        let Selection { files, env_files, profiles } = &self.selection;
+        let Selection { files, env_files, profiles, .. } = &self.selection;
         let options = (files.iter().map(|path| format!(" -f {}", word(path))))
             .chain(env_files.iter().map(|path| format!(" --env-file {}", word(path))))
             .chain(profiles.iter().map(|name| format!(" --profile {}", word(name.as_ref()))));
@@ -164,7 +165,7 @@ impl Files {
         create_for_failures(&directory)
             .map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
         let failure = directory.canonicalize()?.join("1");
-        let Selection { files, env_files, profiles } = &self.selection;
+        let Selection { files, env_files, profiles, .. } = &self.selection;
         let mut record = record_paths(files, &failure)?;
         record["version"] = 1.into();
         record["env_files"] = record_paths(env_files, &failure)?;

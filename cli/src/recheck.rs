@@ -31,7 +31,6 @@ pub(crate) fn pass_text(check: &FixCheck, replayer: &str, searcher: &str) -> Str
         lines.extend(outage_text(check.outage_millis));
     }
     lines.extend(check.others.values().take(OTHERS_SHOWN_MAX).map(other_text));
-    lines.extend(check.has_fewer_tests.then(|| FEWER_TESTS.to_owned()));
     let longer = match recheck.runs_needed() {
         // Not each of the further runs will count.
         Some(runs) => format!("{replayer} --runs {}", (runs + runs / 4).next_multiple_of(16)),
@@ -130,7 +129,6 @@ fn doubt(recheck: &Recheck) -> Option<String> {
 
 const BACK_AS_KNOWN: &str =
     "The bug is still there: another run had the saved failure, which `x-samestep.known` accepts.\n";
-const FEWER_TESTS: &str = "Some runs passed with fewer tests than a run without delays, and are no evidence.";
 const LONGER_SEARCH: &str =
     "For a longer search, pass the whole line from sim-regressions/ to `samestep replay`.";
 /// Fewer runs can all lack a fault by chance.

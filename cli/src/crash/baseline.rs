@@ -30,7 +30,7 @@ pub(super) struct Baseline {
     pub(super) end: Aftermath,
     /// The run of the check after that.
     pub(super) check: Option<Run>,
-    /// That of the command and the check.
+    /// The real time of the command and the check.
     pub(super) real_time: Duration,
     pub(super) old: Files,
     pub(super) new: Files,

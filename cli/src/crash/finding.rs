@@ -27,7 +27,7 @@ pub(super) struct Finding<'a> {
     rejection: Option<Rejection>,
     /// The files that are wrong, or that may have failed the check. The one at fault is first.
     suspects: Vec<PathBuf>,
-    /// That of the file at fault, if the evidence supports its remedy.
+    /// The mistake in the file at fault, if the evidence supports its remedy.
     mistake: Option<Mistake>,
     /// Without a check, the behaviour of the next run on the file at fault.
     effect: Option<Effect>,

@@ -19,7 +19,7 @@ pub(super) type Verdict = Option<Arc<Rejection>>;
 pub(super) struct Rejection {
     pub(super) symptom: Symptom,
     pub(super) footprint: Arc<Footprint>,
-    /// That of the entries in the footprint.
+    /// The hash of the entries in the footprint.
     pub(super) digest: u64,
 }
 

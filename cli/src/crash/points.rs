@@ -132,7 +132,7 @@ fn round_of(index: usize, count: usize) -> u32 {
 }
 
 impl Pass {
-    /// Those with the fewest states come first, and those of ext4 before the others.
+    /// The passes with the fewest states come first, and the passes of ext4 before the others.
     pub(super) fn all(disk: Disk) -> impl Iterator<Item = Self> {
         let losses =
             [Losses::Near, Losses::Far].into_iter().chain((disk == Disk::Posix).then_some(Losses::Posix));

@@ -100,6 +100,9 @@ pub(crate) fn repeat(
         return Ok(verdict_of_failure(&run, "a new run"));
     }
     print(&pass_text(&check, replayer, searcher));
+    if check.has_fewer_tests {
+        return Ok(Verdict::NotConfirmed(SKIPS.to_owned()));
+    }
     Ok(verdict_of_pass(&check.recheck))
 }
 
@@ -220,3 +223,6 @@ fn find(args: &ReplayArgs) -> Result<(Files, String, PathBuf)> {
         regressions.lines().find(|it| it.split_once(" #").is_some_and(|(line, _)| line == args.failure));
     Ok((files, saved.unwrap_or(&args.failure).to_owned(), directory))
 }
+
+const SKIPS: &str = "some similar runs passed with fewer tests, so the failed test may skip itself when it is late. If another \
+                     test does that, run `samestep flaky` with only the failed one";

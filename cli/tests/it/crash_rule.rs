@@ -296,6 +296,13 @@ fn success_after_a_dropped_update_is_no_pass() {
             search(&project, &format!("{}; {calls}", save.replace("$FAIL", fail)), code, text);
         }
     }
+    for write in ["seq 2000 >export", "seq 2000 >>log"] {
+        for (fail, code, text) in
+            [("exit 1", 0, "PASSED"), ("true", 3, "although the command has reported success")]
+        {
+            search(&project, &format!("{ATOMIC}; {write} || {fail}"), code, text);
+        }
+    }
     // The journal has the update, so the failed checkpoint drops nothing.
     let store = "apply() { sort -u data journal >next && sync next && mv next data && rm journal && sync .; }
         [ ! -e journal ] || apply; echo new >entry; sync entry; mv entry journal; sync .; apply || :";

@@ -51,6 +51,9 @@ fn a_test_that_skips_itself_when_it_is_late_is_not_fixed() {
             project.expect(&format!("replay sim-failures/1 {options}"), 3, "fewer tests");
         }
     }
+    // The saved run is late for too short a time, so only similar runs skip the test.
+    test("sleep 0.2", "echo 'ok 1 flag # SKIP too slow'");
+    project.expect("replay sim-failures/1", 3, "some similar runs passed with fewer tests");
     test("wait", "exit 1");
     project.expect("replay sim-failures/1", 0, "PASSED");
 }

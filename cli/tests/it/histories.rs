@@ -206,3 +206,13 @@ fn the_broken_session_in_the_example_is_found_and_its_fix_passes() {
 fn the_outdated_write_in_the_example_is_found_and_its_fix_passes() {
     assert_found_and_fixed(&require!(examples("redis-server -v")), "lease.yaml", "with an outdated token");
 }
+
+#[test]
+fn a_key_that_has_become_the_default_stops_a_search_but_no_replay() {
+    let compose = "services: {c: {command: 'false'}}\nx-samestep: {clients: [c], checker: {type: snapshot}}";
+    let project = require!(Project::new(compose));
+    project.expect("test --runs 1 --shrink 0", 1, "c exited with code 1");
+    project.write("compose.yaml", &compose.replace("snapshot", "snapshot, require_durability: true"));
+    project.expect("replay sim-failures/1", 1, "remove it");
+    project.expect("test --runs 1", 2, "remove it");
+}

@@ -187,3 +187,17 @@ x-samestep:
   clients: [b, c]
   faults: none
 ";
+
+#[test]
+fn a_password_that_the_compose_file_spells_out_is_masked() {
+    let project = require!(Project::new(
+        "services:
+  c:
+    command: sh -c 'echo no $$A_PASSWORD $$B_TOKEN $$URL $$PLAIN >&2; exit 1'
+    environment: {A_PASSWORD: lit3ral, B_TOKEN: '${UNSET:-dfl7pw}', URL: 'pg://app:liturl5@db', PLAIN: an-ordinary-setting}
+x-samestep: {clients: [c], faults: none}"
+    ));
+    let masked = "no ${A_PASSWORD} ${B_TOKEN} pg://app:${URL_PASSWORD}@db an-ordinary-setting";
+    project.expect("test --runs 1 --shrink 0", 1, masked);
+    assert!(project.read("sim-regressions/compose.txt").contains(masked));
+}

@@ -10,6 +10,8 @@ use super::scalars::clean_path;
 
 pub(super) struct Context {
     pub(super) variables: BTreeMap<String, String>,
+    /// See [`Selection::is_of_failure`](super::Selection::is_of_failure).
+    pub(super) is_of_failure: bool,
     /// The names that were looked up in `variables`.
     used: RefCell<BTreeSet<String>>,
     /// The values that the Compose file does not spell out, each with the name of its variable.
@@ -27,6 +29,7 @@ impl Context {
     pub(super) fn new(variables: BTreeMap<String, String>) -> Self {
         Self {
             variables,
+            is_of_failure: false,
             used: RefCell::default(),
             outside_values: RefCell::default(),
             expanded_bytes: Cell::new(0),

@@ -63,6 +63,7 @@ pub(crate) fn load(
 }
 
 fn read(context: &mut Context, selection: &Selection, choice: &[usize]) -> Result<File> {
+    context.is_of_failure = selection.is_of_failure;
     let of_caller: BTreeSet<String> = context.variables.keys().cloned().collect();
     let first = selection.files.first().expect("a complete selection must have a Compose file");
     let start = Location::start(first, Path::new("/"));
@@ -99,6 +100,13 @@ fn read(context: &mut Context, selection: &Selection, choice: &[usize]) -> Resul
     let separator = service::separator(context);
     let outside_values = || {
         let mut values = context.outside_values.borrow().clone();
+        for (name, value) in services.iter().flat_map(|service| &service.environment) {
+            crate::output::secret_values::add_literal(
+                &mut values,
+                name,
+                value.as_deref().unwrap_or_default(),
+            );
+        }
         // Reports need the names of the project, its files, its services and their users.
         let spelled_out = varied.iter().chain(&pinned).flat_map(|(it, _)| &it.written);
         for value in spelled_out.chain(services.iter().map(|service| &service.name)).chain([&name]) {

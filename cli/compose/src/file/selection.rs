@@ -17,6 +17,8 @@ pub struct Selection {
     pub env_files: Vec<PathBuf>,
     /// They replace those of `COMPOSE_PROFILES`.
     pub profiles: Vec<String>,
+    /// Whether a saved failure names the files. A key that has become the default is then a warning, so that it replays.
+    pub is_of_failure: bool,
 }
 
 impl Selection {

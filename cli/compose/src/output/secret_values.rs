@@ -8,13 +8,32 @@ use percent_encoding::percent_decode_str;
 /// Adds a variable to `names`, and each password within its value as `NAME_PASSWORD`, `NAME_PASSWORD2` and so on.
 pub fn add_value(names: &mut BTreeMap<String, String>, name: &str, value: &str) {
     insert(names, name, value);
+    add_passwords(names, name, value);
+}
+
+/// As [`add_value`], for a value that a Compose file spells out. Its length alone does not make it a secret.
+pub(crate) fn add_literal(names: &mut BTreeMap<String, String>, name: &str, value: &str) {
+    if is_marked(name, value) && !PLACEHOLDERS.contains(&value) {
+        insert(names, name, value);
+    }
+    add_passwords(names, name, value);
+}
+
+fn add_passwords(names: &mut BTreeMap<String, String>, name: &str, value: &str) {
     let mut passwords = Vec::new();
-    for (user, password) in value.split("://").skip(1).filter_map(credentials) {
+    // The data source of a MySQL driver has no scheme.
+    let sources = ["@tcp(", "@unix(", "@/"].iter().any(|it| value.contains(it)).then_some(value);
+    for (user, password) in value.split("://").skip(1).chain(sources).filter_map(credentials) {
         let decoded = percent_decode_str(password).decode_utf8_lossy().into_owned();
         passwords.extend([decoded, password.to_owned()].into_iter().filter(|it| it != user));
     }
-    let settings = value.split(['?', '&', ';', ' ']).filter_map(|it| it.split_once('='));
+    let settings = value.split(['?', '&', ';', ' ', '\n']).filter_map(|it| it.split_once('='));
     passwords.extend(settings.filter(|(key, it)| is_marked(key, it)).map(|(_, it)| it.to_owned()));
+    // Each line of a file can be a setting.
+    let lines = value.lines().filter(|_| value.contains('\n')).filter_map(|line| line.split_once(['=', ':']));
+    let lines = lines.map(|(key, it)| (key, it.trim().trim_matches(['"', '\'', ','])));
+    passwords
+        .extend(lines.filter(|(key, it)| is_marked(key, it) || !is_short(it)).map(|(_, it)| it.to_owned()));
     passwords.dedup();
     for (number, password) in (1..).zip(passwords) {
         let suffix = if number == 1 { String::new() } else { format!("{number}") };
@@ -95,3 +114,5 @@ const MARKS: &str =
     "PASS PASSWD PASSWORD PASSWORDS PASSPHRASE PW PWD SECRET SECRETS TOKEN KEY AUTH CREDENTIAL CREDENTIALS";
 /// Switches, and the users that images bring along. A mask would hide nothing, and make messages unreadable.
 const ORDINARY: &str = "true false yes no on off none null trust root admin guest postgres mysql redis test";
+/// Made-up passwords that are also the words of error messages.
+const PLACEHOLDERS: [&str; 3] = ["password", "secret", "example"];

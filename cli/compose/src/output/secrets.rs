@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn a_short_value_is_replaced_if_its_name_or_its_url_makes_it_a_secret() {
         type Variables<'a> = &'a [(&'a str, &'a str)];
-        let cases: [(Variables<'_>, &str, &str); 16] = [
+        let cases: [(Variables<'_>, &str, &str); 18] = [
             (&[("PGPASSWORD", "Tr0ub4dor")], "-pTr0ub4dor", "-p${PGPASSWORD}"),
             (&[("A", "hunter2"), ("db_pass2", "hunter2")], "hunter2", "${db_pass2}"),
             (&[("MYSQL_PWD", "a\"b@c1")], r#"a\"b@c1 a%22b%40c1"#, "${MYSQL_PWD} ${MYSQL_PWD}"),
@@ -186,6 +186,8 @@ mod tests {
             (&[("URL", "redis://:hunter2@db")], "AUTH hunter2", "AUTH ${URL_PASSWORD}"),
             (&[("DSN", "host=db password=hunter2")], "db hunter2", "db ${DSN_PASSWORD}"),
             (&[("URL", "https://db/a?limit=many&token=ab12")], "many ab12", "many ${URL_PASSWORD}"),
+            (&[("DSN", "app:g0pass@tcp(db:3306)/shop")], "app g0pass", "app ${DSN_PASSWORD}"),
+            (&[("FILE", "[client]\nuser = app\npassword = \"ini77\"")], "app ini77", "app ${FILE_PASSWORD}"),
             // These are no secrets.
             (&[("URL", "pg://shop:shop@db/a")], "shop", "shop"),
             (&[("PGPASSWORD", "shop"), ("PGUSER", "shop")], "shop", "shop"),

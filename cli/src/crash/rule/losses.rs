@@ -110,15 +110,23 @@ pub(in crate::crash) fn dropped_updates(
     scene: &Scene<'_>,
     node: &Node,
 ) -> Result<Vec<(PathBuf, Gap)>, NoVerdict> {
-    let Baseline { compared, new, appended, .. } = scene.baseline;
+    let Baseline { compared, old, new, appended, .. } = scene.baseline;
     let is_dropped = |path: &&PathBuf| {
         let state = scene.state_of(path);
         state != new[*path] && scene.baseline.is_version(path, state) && !appended.contains(*path)
     };
+    // A log or a new file has no versions, and its length can vary a little.
+    let is_short = |path: &&Path| {
+        let growth = |state| len_of(state).saturating_sub(old.get(*path).map_or(0, |it| len_of(*it)));
+        (appended.contains(*path) || !compared.iter().any(|it| it == path))
+            && new.get(*path).is_some_and(|whole| growth(scene.state_of(path)) * 10 < growth(*whole) * 9)
+    };
+    let lacking =
+        compared.iter().filter(is_dropped).map(PathBuf::as_path).chain(scene.failed_file().filter(is_short));
     let mut dropped = Vec::new();
-    for path in compared.iter().filter(|_| scene.aftermath.run.exit_code == Some(0)).filter(is_dropped) {
+    for path in lacking.filter(|_| scene.aftermath.run.exit_code == Some(0)) {
         if !is_deferred(scene, node, path)? {
-            dropped.push((path.clone(), Gap::Dropped));
+            dropped.push((path.to_owned(), Gap::Dropped));
         }
     }
     Ok(dropped)

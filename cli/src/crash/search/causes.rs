@@ -28,7 +28,7 @@ pub(super) type Key = (String, Option<Mistake>);
 
 pub(super) struct Cause {
     key: Key,
-    /// That of the best example.
+    /// The story of the best example.
     pub(super) story: Story,
     rank: Rank,
     pub(super) files: BTreeSet<String>,

@@ -226,6 +226,16 @@ fn a_search_without_any_fault_fails_unless_the_test_allows_that() {
 }
 
 #[test]
+fn clients_that_end_at_once_are_no_pass_although_an_early_fault_acts() {
+    let report = search().seeds(64).report(|test| {
+        let _server = test.node("server", 1, |_| pending());
+        test.client("user", |_| async { Ok(()) });
+        test.chaos(Chaos::datacenter());
+    });
+    assert_report(&report, false, &["ended at once"]);
+}
+
+#[test]
 fn a_search_without_any_answer_fails_unless_no_client_waits_for_one() {
     for (port, waits, is_ok) in [(80, false, true), (80, true, false), (81, false, false)] {
         let report = search().report(|test| {

@@ -57,6 +57,10 @@ fn read_one(context: &Context, node: &Node) -> Result<(String, Checker)> {
     for (key, value) in
         node.map().into_iter().flatten().filter(|(key, _)| *key != TYPE && !key.starts_with("x-"))
     {
+        if context.is_of_failure && key == "require_durability" {
+            context.warn(&value.at, "`require_durability` is the default: remove it");
+            continue;
+        }
         let changed = checker.clone().with_option(key).map_err(|error| value.at.error(error.to_string()));
         let Some(changed) = context.recover(changed)? else { continue };
         let is_on =

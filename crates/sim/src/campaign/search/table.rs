@@ -32,6 +32,22 @@ pub(super) const ROWS: &[Row] = &[
     // Plain seeds. Most of them get stalls as soon as code sites are known.
     Row { applies: |facts| !facts.has_sites, seeds: [16, 12], ..ROW },
     Row { applies: |facts| facts.has_sites, seeds: [2, 2], ..ROW },
+    // A fault of `faults.with` must act, so even the shortest search tries it.
+    Row {
+        strategy: Some(Strategy::NewAddress),
+        aimed: [12, 6],
+        seeds: [6, 3],
+        lengths: &[Middle, Full],
+        next: |_, facts, draft| draft.aim_at(facts.parts.movable.iter().copied()),
+        ..ROW
+    },
+    Row {
+        strategy: Some(Strategy::DiskFailure),
+        aimed: [24, 24],
+        round: |_| 4,
+        lengths: &[Middle, Brief, Brief, Full],
+        ..ROW
+    },
     Row {
         applies: |facts| !facts.admits(Strategy::Bursts),
         aimed: [24, 24],
@@ -127,21 +143,6 @@ pub(super) const ROWS: &[Row] = &[
             draft.lengths = step.lengths;
             (round < RareStep::ROUNDS).then_some(())
         },
-        ..ROW
-    },
-    Row {
-        strategy: Some(Strategy::NewAddress),
-        aimed: [12, 6],
-        seeds: [6, 3],
-        lengths: &[Middle, Full],
-        next: |_, facts, draft| draft.aim_at(facts.parts.movable.iter().copied()),
-        ..ROW
-    },
-    Row {
-        strategy: Some(Strategy::DiskFailure),
-        aimed: [24, 24],
-        round: |_| 4,
-        lengths: &[Middle, Brief, Brief, Full],
         ..ROW
     },
     Row {

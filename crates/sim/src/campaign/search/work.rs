@@ -147,11 +147,28 @@ impl WorkSummary {
             return Some(format!(
                 "the search is starved: clients tried to connect, but in the median run no server answered. {next_step}"
             ));
+        } else if self.kind == TestKind::Rust
+            && self.has_fault
+            && self.servers_max > 0
+            && self.is_over_at_once()
+        {
+            return Some(
+                "the search is starved: the clients of the median run ended at once, without any request"
+                    .to_owned(),
+            );
         } else {
             return None;
         };
         let next_step = Wording::of(self.kind).let_system_work;
         Some(format!("the search is starved: {symptom}. To let the system work, {next_step}"))
+    }
+
+    /// Some faults act from the first instant, so they hit even such a run. The supervisor of a Compose file has its own rule.
+    fn is_over_at_once(&self) -> bool {
+        let has_time = self.chaos.is_some_and(|(_, duration)| !duration.is_zero());
+        has_time
+            && [Measure::Millis, Measure::Connects].iter().all(|it| self.median(it) == 0)
+            && self.shown().is_empty()
     }
 
     /// Whether the test asks for faults, and none has acted.

@@ -175,7 +175,9 @@ fn an_idle_connection_outlives_a_partition_until_its_keep_alive() {
     for (keep_alive, lasts, survives) in [(None, 12, true), (Some(11), 10, true), (Some(11), 12, false)] {
         let (world, nodes) = world_of(config(), 2);
         let (near, far, _listener) = pair(&world, &nodes);
-        [&near, &far].iter().for_each(|end| end.set_keep_alive(keep_alive.map(Duration::from_secs)));
+        for end in [&near, &far] {
+            end.set_keep_alive(keep_alive.map(Duration::from_secs));
+        }
         world.network().partition_for(&both(&nodes), lasts * SECOND);
         let providers = world.providers(nodes[0]);
         on(&world, nodes[0], async move {
