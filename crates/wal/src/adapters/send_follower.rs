@@ -67,6 +67,9 @@ impl<D: Disk + Send + 'static> SendFollower<D> {
             self.wal.parts().0.check_owner().map_err(SyncError::from)?;
             let count = lock(&self.wal.parts().1.0).count;
             self.check_truncations()?;
+            if !self.buffer.is_empty() && self.next < self.wal.indices().start {
+                self.buffer = VecDeque::new();
+            }
             if let Some(entry) = self.buffer.pop_front() {
                 self.forget_waker();
                 self.next = Index::new(entry.index.get() + 1);

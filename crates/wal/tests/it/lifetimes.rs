@@ -20,7 +20,7 @@ use crate::support::disk::{Fault, FaultOn, SimDisk, Tear, crash_images};
 use crate::support::small;
 
 /// The states that sync, by the names of the core's `Phase` and `InFlight`. A rotation has its `Source`, and the number of its step.
-const STATES: [&str; 20] = [
+const STATES: [&str; 23] = [
     "SyncParent",
     "SyncDir",
     "SyncWhole",
@@ -35,10 +35,13 @@ const STATES: [&str; 20] = [
     "RemoveSync",
     "Rotate New 3",
     "Rotate New 4",
+    "Rotate New 5",
     "Rotate New 6",
     "Rotate Spare 2",
     "Rotate Spare 3",
+    "Rotate Spare 4",
     "Rotate Spare 5",
+    "Rotate Free 3",
     "Rotate Free 4",
     "Rotate Free 6",
 ];

@@ -100,6 +100,9 @@ impl Rotator {
     /// Advances the running rotation after a successful operation. Returns it if that was the last one.
     fn complete_op(&mut self, number: u64) -> Option<Rotation> {
         let rotation = self.running.as_mut().expect("a rotation must be in progress");
+        if rotation.step() == Step::WriteHeader && rotation.unchecked.take().is_some() {
+            return None;
+        }
         if let (Step::Open, Source::Free(_)) = (rotation.step(), rotation.source) {
             rotation.stale_end = number;
         }
@@ -118,6 +121,8 @@ struct Rotation {
     /// Relocated entries that are not all written yet.
     relocated: Option<Relocated>,
     view: SegmentIndex,
+    /// The old segment, until one more sync has shown that no other program has removed or cut it. No later sync would.
+    unchecked: Option<FileName>,
     source: Source,
     /// Number of the source's steps that are complete.
     done: usize,
@@ -291,7 +296,19 @@ impl Log {
             head_end,
         };
         let (relocated, restarts) = (request.relocated, request.restarts);
-        Rotation { header, head, relocated, view, source: Source::New, done: 0, stale_end: 0, restarts }
+        let is_kept = id != SegmentId::FIRST && !request.is_recovery && !restarts;
+        let unchecked = is_kept.then_some(FileName::Segment(self.active.id));
+        Rotation {
+            header,
+            head,
+            relocated,
+            view,
+            unchecked,
+            source: Source::New,
+            done: 0,
+            stale_end: 0,
+            restarts,
+        }
     }
 
     /// Switches to the new segment, whose header is durable. This seals the old segment.
@@ -397,7 +414,10 @@ impl Rotation {
             Step::WriteHead => self.head.take(file),
             Step::SyncHead | Step::SyncHeader => Op::SyncData { file },
             Step::SyncDir => Op::SyncDir,
-            Step::WriteHeader => Op::WriteAt { file, offset: 0, buf: self.header.encode() },
+            Step::WriteHeader => match self.unchecked {
+                Some(old) => Op::SyncData { file: old },
+                None => Op::WriteAt { file, offset: 0, buf: self.header.encode() },
+            },
             Step::Rename => Op::Rename { from: file, to: segment },
         }
     }

@@ -297,17 +297,32 @@ fn the_sync_of_a_replaced_or_truncated_segment_fails() {
     let truncate = |bench: &Bench| fs::write(bench.segment(1), "").unwrap();
     let remove = |bench: &Bench| fs::remove_file(bench.segment(1)).unwrap();
     for harm in [move_away as fn(&Bench), rename, truncate, remove] {
-        for earlier in [0, 1] {
+        // The record fits, or reaches the end of the file, or needs a new segment.
+        for (earlier, bytes) in [(0, 4), (1, 4), (0, (60 << 10) - 100), (1, (60 << 10) - 100), (1, 99 << 10)]
+        {
             check(&ALL, async |bench| {
                 let (wal, _) = bench.open_with(small().segment_bytes(64 << 10)).await;
                 for _ in 0..earlier {
                     wal.append(payload(1)).await.unwrap();
                 }
                 harm(bench);
-                assert!(wal.append(b"lost".to_vec()).await.unwrap_err().is_poisoned());
+                assert!(wal.append(vec![1; bytes]).await.unwrap_err().is_poisoned());
             });
         }
     }
+}
+
+#[test]
+fn a_follower_returns_no_entry_that_was_pruned_after_its_last_read() {
+    check(&ALL, async |bench| {
+        let wal = bench.open(3).await;
+        let mut follower = wal.follow(1);
+        assert_eq!(follower.next_index().await, 1);
+        wal.prune(2).await.unwrap();
+        assert!(
+            matches!(follower.next().await, Err(Error::Follow(FollowError::Pruned { first })) if first.get() == 3)
+        );
+    });
 }
 
 #[test]
