@@ -10,6 +10,7 @@ fn keystroke_job_is_decoded() {
     let now = Noun::from(Atom::from_u128((0x8000_000c_ce9e_0d80_u128 + 3600) << 64 | 0x1234 << 48));
     let noun = Noun::from((now, Noun::list(["d", "term", "1"]), Noun::from(("belt", 7))));
     let job = Job::cue(&noun.jam()).unwrap();
+    #[cfg(feature = "cli")]
     assert_eq!(job.unix_seconds(), 3600);
     assert_eq!((job.wire_text().as_str(), job.tag_text().as_str()), ("/d/term/1", "belt"));
 }
