@@ -112,8 +112,9 @@ fn a_version_that_is_made_from_an_incomplete_file_is_not_whole() {
         project.script("save", command);
         project.expect("crash ./save", 1, "short or failed write");
     }
+    // The ignored error of `log` leaves the verdict open.
     project.script("save", "echo begun >log || sleep 1; date +%s >next; sync next; mv next data");
-    project.expect("crash ./save", 0, "the versions of data");
+    project.expect("crash ./save", 3, "the versions of data");
 }
 
 #[test]

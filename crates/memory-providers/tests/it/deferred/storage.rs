@@ -7,8 +7,8 @@ use std::rc::Rc;
 
 use samestep_memory_providers::{MemoryFile, MemoryLock, MemoryStorageProvider};
 use samestep_provider_traits::{
-    Alignment, BufResult, DirEntry, File, GuardedBuf, IoBuf, IoBufMut, Metadata, OpenOptions, Space,
-    StorageProvider,
+    Alignment, BufResult, DirEntry, File, GuardedBuf, IoBuf, IoBufMut, Metadata, NewEntry, OpenOptions,
+    Space, StorageProvider,
 };
 
 use super::wait::Liveness;
@@ -43,6 +43,10 @@ impl StorageProvider for DeferredStorage {
 
     fn create_dir_all(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         self.deferral.defer(self.inner.create_dir_all(path))
+    }
+
+    fn create_entry(&self, path: &Path, entry: NewEntry) -> impl Future<Output = io::Result<()>> + use<> {
+        self.deferral.defer(self.inner.create_entry(path, entry))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> impl Future<Output = io::Result<()>> + use<> {
