@@ -106,7 +106,7 @@ fn a_page_of_another_origin_changes_nothing() {
     let (_server, client) = start_alone(directory.path());
     let status = |request: &str, headers: &str| {
         let mut stream = TcpStream::connect(&client.servers[0]).unwrap();
-        write!(stream, "{request} HTTP/1.1\r\nHost: shop.test:3000\r\n{ADMIN}{headers}\r\n\r\n").unwrap();
+        write!(stream, "{request} HTTP/1.1\r\nHost: shop.test:8443\r\n{ADMIN}{headers}\r\n\r\n").unwrap();
         BufReader::new(stream).lines().next().unwrap().unwrap()[9..12].to_owned()
     };
     let changes = [
@@ -123,14 +123,14 @@ fn a_page_of_another_origin_changes_nothing() {
     ];
     for (headers, is_refused) in [
         ("Sec-Fetch-Site: cross-site", true),
-        ("Sec-Fetch-Site: same-site\r\nOrigin: http://shop.test:3000", true),
-        ("Origin: http://other.test:3000", true),
+        ("Sec-Fetch-Site: same-site\r\nOrigin: http://shop.test:8443", true),
+        ("Origin: http://other.test:8443", true),
         ("Origin: http://shop.test:8080", true),
         ("Origin: null", true),
         // A proxy has changed the host.
         ("Sec-Fetch-Site: same-origin\r\nOrigin: https://www.shop.test", false),
         ("Sec-Fetch-Site: none", false),
-        ("Origin: http://shop.test:3000", false),
+        ("Origin: http://shop.test:8443", false),
     ] {
         for request in changes {
             assert_eq!(status(request, headers) == "403", is_refused, "{request} {headers}");
