@@ -144,8 +144,9 @@ fn an_open_cuts_the_stale_bytes_off_a_sealed_segment() {
 #[test]
 fn a_sync_after_a_flush_covers_both_groups() {
     let disk = SimDisk::default();
-    let (wal, _) = Wal::open_on(disk.clone(), small()).unwrap();
-    let _flushed = wal.append_ticket(b"flushed").unwrap();
+    let (wal, _) = Wal::open_on(disk.clone(), small().segment_bytes(16 << 10)).unwrap();
+    // The next direct write repeats only the last block of this record.
+    let _flushed = wal.append_ticket(&[7; 5000]).unwrap();
     wal.flush().unwrap();
     assert!(wal.reader(Index::new(1)).unwrap().next_entry().unwrap().is_none(), "it is not durable yet");
     assert!(wal.follow(Index::new(1)).next_entry(&wal).unwrap().is_none());
