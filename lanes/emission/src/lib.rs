@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod backlog;
 mod boundary;
 mod bounds;
 mod client;
@@ -25,6 +26,7 @@ use samestep_replay_traits::{Event, Lane, LaneError, Transcript};
 
 /// The lanes of every check.
 pub const LANES: &[&dyn Lane] = &[
+    &backlog::BACKLOG,
     &boundary::COMPACTION_BOUNDARY,
     &bounds::BACK_PRESSURE_EVICTED,
     &bounds::BACK_PRESSURE_FULL,

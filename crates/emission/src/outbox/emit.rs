@@ -1,9 +1,8 @@
 //! Emitting: an event goes to all its subscriptions or to none.
 
-use samestep_replay_traits::Index;
-
 use super::producer::Producer;
 use super::producer_v1::ProducerV1;
+use super::shared::Commit;
 use super::{Applied, Outbox, Payload};
 use crate::change::{Origin, OverflowPolicy, Target};
 use crate::ids::client::ClientId;
@@ -17,7 +16,7 @@ use crate::window::{NumberStatus, Window};
 impl Outbox {
     pub(super) fn emit(
         &mut self,
-        commit: Index,
+        commit: Commit,
         target: Target,
         origin: Option<Origin>,
         payload: &[u8],
@@ -32,7 +31,7 @@ impl Outbox {
                 } else {
                     Producer::V1(ProducerV1::default())
                 };
-                self.producers.entry(producer).or_insert(new).handle_emitted(number, commit);
+                self.producers.entry(producer).or_insert(new).handle_emitted(number, commit.index);
             }
             Err(_) => {
                 if let Some(Producer::V1(producer)) = self.producers.get_mut(&producer) {
@@ -45,7 +44,7 @@ impl Outbox {
 
     fn try_emit(
         &mut self,
-        commit: Index,
+        commit: Commit,
         target: Target,
         origin: Option<Origin>,
         payload: &[u8],
@@ -100,7 +99,7 @@ impl Outbox {
         }
     }
 
-    fn subscribers(&self, fingerprint: Fingerprint) -> Vec<SubscriptionId> {
+    pub(super) fn subscribers(&self, fingerprint: Fingerprint) -> Vec<SubscriptionId> {
         let from_topic = self.names.range((fingerprint, ClientId::before_all())..);
         from_topic.take_while(|((of, _), _)| *of == fingerprint).map(|(_, &id)| id).collect()
     }
@@ -109,14 +108,14 @@ impl Outbox {
     #[inline]
     fn accept(
         &mut self,
-        commit: Index,
+        commit: Commit,
         [kind, target]: [u64; 2],
         origin: Option<Origin>,
         payload: &[u8],
     ) -> Waiting {
         if self.is_upgraded() {
             let (producer, number) = origin.map_or((0, 0), |origin| (origin.producer.get(), origin.number));
-            self.history = self.history.then([commit.get(), kind, target, producer, number], payload);
+            self.history = self.history.then([commit.index.get(), kind, target, producer, number], payload);
         }
         Waiting {
             commit,
@@ -170,7 +169,7 @@ impl Outbox {
         Ok(Pressure::Global)
     }
 
-    fn check_totals(&self, entries: u64, bytes: u64) -> Result<(), Full> {
+    pub(super) fn check_totals(&self, entries: u64, bytes: u64) -> Result<(), Full> {
         if entries > self.limits.entries_max {
             Err(Full::Entries)
         } else if bytes > self.limits.bytes_max {

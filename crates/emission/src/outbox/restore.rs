@@ -8,7 +8,8 @@ use xxhash_rust::xxh64::xxh64;
 use super::history::History;
 use super::producer::Producer;
 use super::producer_v1::{Cause, Missing, ProducerV1};
-use super::snapshot::{MAGIC, VERSION, VERSION_MISSING, VERSION_UPGRADED};
+use super::shared::Commit;
+use super::snapshot::{MAGIC, VERSION, VERSION_MISSING, VERSION_ORDINALS, VERSION_UPGRADED};
 use super::{LeaderEpoch, Outbox, Payload};
 use crate::change::{DecodeError, read_client, read_fingerprint, read_limits, read_stall};
 use crate::ids::client::{ClientId, Token};
@@ -32,7 +33,7 @@ impl Outbox {
             return Err(RestoreError::Magic);
         }
         let version = reader.byte()?;
-        if !(VERSION..=VERSION_UPGRADED).contains(&version) {
+        if !(VERSION..=VERSION_ORDINALS).contains(&version) {
             return Err(DecodeError::Version { found: version }.into());
         }
         let (expected, found) = (u64::from_le_bytes(*checksum), xxh64(body, 0));
@@ -72,8 +73,10 @@ fn read_outbox(reader: &mut WireReader<'_>, version: u8) -> Result<Outbox, Resto
     )?;
     check("next subscription", (1..=applied.saturating_add(1)).contains(&outbox.next_subscription))?;
     outbox.producers = read_producers(reader, version, outbox.applied)?;
-    check("version", outbox.snapshot_version() == version)?;
+    check("version", outbox.snapshot_version() == version.min(VERSION_UPGRADED))?;
     let mut events = read_events(reader, &outbox, version)?;
+    let has_ordinals = events.iter().any(|event| event.waiting.commit.ordinal > 0);
+    check("version", has_ordinals == (version == VERSION_ORDINALS))?;
     let count = reader.number()?;
     let mut before = 0;
     for _ in 0..count {
@@ -90,7 +93,7 @@ fn read_outbox(reader: &mut WireReader<'_>, version: u8) -> Result<Outbox, Resto
     }
     for Event { waiting, holders } in events {
         check("event", holders > 0 && (version < VERSION_UPGRADED || waiting.history != History::UNKNOWN))?;
-        if version == VERSION_UPGRADED {
+        if version >= VERSION_UPGRADED {
             outbox.shared.insert(waiting.commit, len_of(&waiting.payload), holders);
         }
     }
@@ -99,7 +102,7 @@ fn read_outbox(reader: &mut WireReader<'_>, version: u8) -> Result<Outbox, Resto
 }
 
 fn read_history(reader: &mut WireReader<'_>, version: u8) -> Result<History, WireError> {
-    Ok(if version == VERSION_UPGRADED {
+    Ok(if version >= VERSION_UPGRADED {
         History(u64::from_le_bytes(reader.array()?))
     } else {
         History::UNKNOWN
@@ -161,12 +164,15 @@ fn read_events(
     // An event has at least three bytes, so the remaining bytes limit the count.
     let mut events =
         Vec::with_capacity(usize::try_from(count).unwrap_or(usize::MAX).min(reader.remaining() / 3));
-    let (mut commit, mut epoch_before) = (0_u64, Epoch::default());
+    let mut before = Commit { index: Index::new(0), ordinal: u64::MAX };
+    let mut epoch_before = Epoch::default();
     for _ in 0..count {
-        let step = reader.number()?;
-        commit = commit.checked_add(step).filter(|_| step > 0).ok_or(field("event"))?;
+        let index = Index::new(before.index.get().checked_add(reader.number()?).ok_or(field("event"))?);
+        let ordinal = if version == VERSION_ORDINALS { reader.number()? } else { 0 };
+        let commit = Commit { index, ordinal };
+        check("event", commit > std::mem::replace(&mut before, commit))?;
         let epoch = Epoch::new(reader.number()?);
-        check("event", commit <= outbox.applied.get())?;
+        check("event", index <= outbox.applied)?;
         check(
             "event epoch",
             epoch >= epoch_before && (1..=outbox.leader_epoch.epoch.get()).contains(&epoch.get()),
@@ -174,7 +180,7 @@ fn read_events(
         epoch_before = epoch;
         let history = read_history(reader, version)?;
         let payload = Payload::from(reader.bytes(PAYLOAD_BYTES_LIMIT)?);
-        let waiting = Waiting { commit: Index::new(commit), epoch, history, payload };
+        let waiting = Waiting { commit, epoch, history, payload };
         events.push(Event { waiting, holders: 0 });
     }
     Ok(events)
@@ -202,11 +208,11 @@ fn read_subscription(
         subscription.floor_epoch <= epoch && (subscription.floor != Seq::default()) == knows_epoch,
     )?;
     let knows_history = subscription.floor_history != History::UNKNOWN;
-    check("floor history", knows_history == (knows_epoch && version == VERSION_UPGRADED))?;
+    check("floor history", knows_history == (knows_epoch && version >= VERSION_UPGRADED))?;
     let mut lowest = 0;
     match reader.number()? {
         0 => {}
-        1 if version == VERSION_UPGRADED => {
+        1 if version >= VERSION_UPGRADED => {
             let offset = usize::try_from(reader.number()?).unwrap_or(usize::MAX);
             let Event { waiting, holders } = events.get_mut(offset).ok_or(field("snapshot"))?;
             let floor = (subscription.floor_epoch, subscription.floor_history);
@@ -215,7 +221,7 @@ fn read_subscription(
             (*holders, lowest) = (*holders + 1, offset + 1);
         }
         tag => {
-            let len = usize::try_from(tag - 1 - u64::from(version == VERSION_UPGRADED)).unwrap_or(usize::MAX);
+            let len = usize::try_from(tag - 1 - u64::from(version >= VERSION_UPGRADED)).unwrap_or(usize::MAX);
             check("snapshot", len <= PAYLOAD_BYTES_LIMIT && subscription.floor != Seq::default())?;
             subscription.set_snapshot(reader.take(len)?.into(), None);
         }

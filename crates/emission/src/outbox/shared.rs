@@ -5,14 +5,23 @@ use std::collections::btree_map::Entry;
 
 use samestep_replay_traits::Index;
 
-/// Reference counts of shared payloads, by log entry. They are derived from the subscriptions, and are empty before the
+/// Identifies an event in all subscriptions that hold it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Commit {
+    /// The log entry that emitted the event.
+    pub(crate) index: Index,
+    /// The number of earlier events of that entry.
+    pub(crate) ordinal: u64,
+}
+
+/// Reference counts of shared payloads, by event. They are derived from the subscriptions, and are empty before the
 /// upgrade record.
 ///
 /// `Arc::strong_count` cannot replace them: it also counts the clones that callers hold, which differ between replicas.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SharedPayloads {
     /// Each count is at least 2.
-    holders: BTreeMap<Index, u64>,
+    holders: BTreeMap<Commit, u64>,
     saved_bytes: u64,
 }
 
@@ -23,12 +32,12 @@ impl SharedPayloads {
     }
 
     /// Number of subscriptions that hold the payload of `commit`, if at least one does.
-    pub(super) fn holders(&self, commit: Index) -> u64 {
+    pub(super) fn holders(&self, commit: Commit) -> u64 {
         self.holders.get(&commit).copied().unwrap_or(1)
     }
 
     /// Records that `holders` subscriptions hold the payload of `commit`, which has `bytes`.
-    pub(super) fn insert(&mut self, commit: Index, bytes: u64, holders: u64) {
+    pub(super) fn insert(&mut self, commit: Commit, bytes: u64, holders: u64) {
         if holders > 1 && bytes > 0 {
             self.holders.insert(commit, holders);
             self.saved_bytes += (holders - 1) * bytes;
@@ -37,7 +46,7 @@ impl SharedPayloads {
 
     /// Records that one subscription has dropped the payload of `commit`, which has `bytes`.
     #[inline]
-    pub(super) fn release(&mut self, commit: Index, bytes: u64) {
+    pub(super) fn release(&mut self, commit: Commit, bytes: u64) {
         if let Entry::Occupied(mut holders) = self.holders.entry(commit) {
             self.saved_bytes -= bytes;
             *holders.get_mut() -= 1;

@@ -1,11 +1,11 @@
 //! Encodes the outbox as canonical bytes.
 
-use samestep_replay_traits::Index;
 use xxhash_rust::xxh64::xxh64;
 
 use super::history::History;
 use super::producer::Producer;
 use super::producer_v1::{Cause, ProducerV1};
+use super::shared::Commit;
 use super::{Outbox, Payload};
 use crate::change::{put_limits, stall_number};
 use crate::ids::number::Epoch;
@@ -14,7 +14,7 @@ use crate::wire::{put_bytes, put_number};
 
 /// An event that at least one subscription holds.
 struct Event<'a> {
-    commit: Index,
+    commit: Commit,
     epoch: Epoch,
     history: History,
     payload: &'a Payload,
@@ -29,7 +29,8 @@ impl Outbox {
     /// ```
     ///
     /// - **The version** is 3 after the [upgrade record](Self::upgrade_record). Before it, the version is 2 if a
-    ///   producer has skipped or rejected numbers, and 1 otherwise.
+    ///   producer has skipped or rejected numbers, and 1 otherwise. It is 4 while a pending event is not the first of its
+    ///   [log entry](Self::emit_all). Version 4 is version 3 with each event's ordinal in its entry, after the index.
     /// - **Numbers** are LEB128. **A history** is a hash of 8 bytes, little-endian. Only version 3 stores histories:
     ///   here, after the epoch of each event, and after the epoch of each subscription's floor.
     /// - **Producers** are sorted by id, each with its highest emitted number. Versions 2 and 3 add the highest
@@ -50,7 +51,9 @@ impl Outbox {
     pub fn snapshot_into(&self, out: &mut Vec<u8>) {
         let start = out.len();
         out.extend_from_slice(MAGIC);
-        let version = self.snapshot_version();
+        let events = self.distinct_events();
+        let has_ordinals = events.iter().any(|event| event.commit.ordinal > 0);
+        let version = if has_ordinals { VERSION_ORDINALS } else { self.snapshot_version() };
         out.push(version);
         for number in [
             self.applied.get(),
@@ -73,7 +76,6 @@ impl Outbox {
                 Producer::V2(window) => window.encode(out),
             }
         }
-        let events = self.distinct_events();
         // Not `self.bytes`, which counts an event once in each subscription where it is pending.
         let unshared = self.subscriptions.values().filter(|found| found.snapshot_commit.is_none());
         let payloads =
@@ -83,11 +85,14 @@ impl Outbox {
         put_number(out, events.len() as u64);
         let mut before = 0;
         for event in &events {
-            put_number(out, event.commit.get() - before);
+            put_number(out, event.commit.index.get() - before);
+            if has_ordinals {
+                put_number(out, event.commit.ordinal);
+            }
             put_number(out, event.epoch.get());
             put_history(out, event.history, version);
             put_bytes(out, event.payload);
-            before = event.commit.get();
+            before = event.commit.index.get();
         }
         put_number(out, self.subscriptions.len() as u64);
         for (id, subscription) in &self.subscriptions {
@@ -98,6 +103,7 @@ impl Outbox {
         out.extend_from_slice(&checksum.to_le_bytes());
     }
 
+    /// The version, unless an event needs [`VERSION_ORDINALS`].
     pub(super) fn snapshot_version(&self) -> u8 {
         let has_missing = |producer: &Producer| matches!(producer, Producer::V1(old) if old.has_history());
         if self.is_upgraded() {
@@ -109,7 +115,7 @@ impl Outbox {
         }
     }
 
-    /// Every log entry that any subscription holds, once, by index.
+    /// Every event that any subscription holds, once, in the order of the log.
     fn distinct_events(&self) -> Vec<Event<'_>> {
         let mut events = Vec::new();
         // Length of `events` after the last merge. Merging at twice that length keeps the copies of shared events few.
@@ -145,7 +151,7 @@ impl Outbox {
 }
 
 fn put_history(out: &mut Vec<u8>, history: History, version: u8) {
-    if version == VERSION_UPGRADED {
+    if version >= VERSION_UPGRADED {
         out.extend_from_slice(&history.0.to_le_bytes());
     }
 }
@@ -167,7 +173,7 @@ fn put_subscription(out: &mut Vec<u8>, subscription: &Subscription, events: &[Ev
             put_number(out, offset_of(events, commit) as u64);
         }
         (Some(snapshot), None) => {
-            put_number(out, len_of(snapshot) + 1 + u64::from(version == VERSION_UPGRADED));
+            put_number(out, len_of(snapshot) + 1 + u64::from(version >= VERSION_UPGRADED));
             out.extend_from_slice(snapshot);
         }
     }
@@ -186,7 +192,7 @@ fn put_subscription(out: &mut Vec<u8>, subscription: &Subscription, events: &[Ev
 }
 
 /// Index of `commit` in `events`, which must contain it. Searches from the front in growing steps.
-fn offset_of(events: &[Event<'_>], commit: Index) -> usize {
+fn offset_of(events: &[Event<'_>], commit: Commit) -> usize {
     let mut end = 1;
     while end < events.len() && events[end].commit < commit {
         end *= 2;
@@ -216,4 +222,6 @@ pub(super) const VERSION: u8 = 1;
 pub(super) const VERSION_MISSING: u8 = 2;
 /// The outbox has applied the upgrade record.
 pub(super) const VERSION_UPGRADED: u8 = 3;
+/// A log entry has several events.
+pub(super) const VERSION_ORDINALS: u8 = 4;
 const MERGE_EVENTS_MIN: usize = 1 << 16;

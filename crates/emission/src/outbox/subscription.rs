@@ -11,7 +11,7 @@ use crate::ids::fingerprint::Fingerprint;
 use crate::ids::number::{Epoch, Seq};
 use crate::limits::Limits;
 use crate::outbox::history::History;
-use crate::outbox::shared::SharedPayloads;
+use crate::outbox::shared::{Commit, SharedPayloads};
 
 /// The state of a subscription. This state is equal on every replica that has applied the same entries.
 ///
@@ -27,8 +27,8 @@ pub struct Subscription {
     pub(crate) floor_epoch: Epoch,
     pub(crate) floor_history: History,
     pub(crate) snapshot: Option<Arc<[u8]>>,
-    /// The log entry whose payload is the snapshot, if it was coalesced after the upgrade record.
-    pub(crate) snapshot_commit: Option<Index>,
+    /// The event whose payload is the snapshot, if it was coalesced after the upgrade record.
+    pub(crate) snapshot_commit: Option<Commit>,
     pub(crate) waiting: VecDeque<Waiting>,
     pub(crate) bytes: u64,
     /// Whether the outbox lists this subscription as changed. Not part of the state.
@@ -38,8 +38,7 @@ pub struct Subscription {
 /// An event that is not acknowledged yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Waiting {
-    /// Index of its log entry.
-    pub(crate) commit: Index,
+    pub(crate) commit: Commit,
     /// The epoch in which it was emitted.
     pub(crate) epoch: Epoch,
     /// The history of the log up to and including the event.
@@ -136,7 +135,7 @@ impl Subscription {
     }
 
     /// Sets the snapshot of all events up to the floor. There must be no other.
-    pub(crate) fn set_snapshot(&mut self, payload: Arc<[u8]>, commit: Option<Index>) {
+    pub(crate) fn set_snapshot(&mut self, payload: Arc<[u8]>, commit: Option<Commit>) {
         self.bytes += len_of(&payload);
         (self.snapshot, self.snapshot_commit) = (Some(payload), commit);
     }
@@ -161,9 +160,9 @@ impl Subscription {
         }
     }
 
-    /// The log entry and the length of each payload: first the snapshot's, then the events'. A snapshot that cannot be
-    /// shared has no entry.
-    pub(crate) fn payloads(&self) -> impl Iterator<Item = (Option<Index>, u64)> {
+    /// The event and the length of each payload: first the snapshot's, then the events'. A snapshot that cannot be
+    /// shared has no event.
+    pub(crate) fn payloads(&self) -> impl Iterator<Item = (Option<Commit>, u64)> {
         let snapshot = self.snapshot.iter().map(|snapshot| (self.snapshot_commit, len_of(snapshot)));
         snapshot.chain(self.waiting.iter().map(|event| (Some(event.commit), len_of(&event.payload))))
     }
@@ -228,7 +227,7 @@ impl Subscription {
     #[inline]
     pub fn event(&self, seq: Seq) -> Option<PendingEvent<'_>> {
         let event = self.waiting_at(seq)?;
-        Some(PendingEvent { seq, epoch: event.epoch, commit: event.commit, payload: &event.payload })
+        Some(PendingEvent { seq, epoch: event.epoch, commit: event.commit.index, payload: &event.payload })
     }
 
     /// Position of the first delivery that is not gone: the snapshot, or the event after the floor.

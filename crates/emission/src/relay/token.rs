@@ -52,6 +52,11 @@ impl ResumeToken {
         self.subscription
     }
 
+    /// The topic of the subscription.
+    pub fn fingerprint(self) -> Fingerprint {
+        self.fingerprint
+    }
+
     /// The newest event that the client has processed.
     pub fn position(self) -> Position {
         self.position
