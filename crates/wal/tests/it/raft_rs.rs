@@ -11,7 +11,7 @@ use raft::storage::MemStorage;
 use raft::{GetEntriesContext, Storage, StorageError};
 use samestep_memory_providers::MemoryWorld;
 use samestep_provider_traits::Providers;
-use samestep_wal::{AsyncWal, CommitPolicy, Disk, FileName, Op, RaftRsStore, Wal};
+use samestep_wal::{AsyncWal, CommitPolicy, Disk, FileName, LocalWal, Op, RaftRsStore, Wal};
 
 use crate::golden::golden_files;
 use crate::support::disk::{SimDisk, Tear, crash_images};
@@ -317,6 +317,41 @@ fn synced_entries_survive_a_power_cut() {
 }
 
 /// The first release of the store appended 1 to 8, replaced 7 and 8 in term 2, voted, and compacted through 3.
+/// The model gets each change at once. The store must answer like it, also before its flush, and after a power cut.
+#[test]
+fn a_store_on_a_local_wal_changes_at_once_and_flushes_later() {
+    let open = async |world: &samestep_memory_providers::MemoryProviders, newest| {
+        let (wal, _) = LocalWal::open(world.storage().clone(), world.task(), "log", small()).await.unwrap();
+        RaftRsStore::<LocalWal<_>>::open(wal, newest).await.unwrap()
+    };
+    let run =
+        |range: std::ops::Range<u64>, term| range.map(|index| entry(index, term, 9)).collect::<Vec<_>>();
+    let (world, model) = (MemoryWorld::new(1), MemStorage::new());
+    let mut store = world.block_on(async |world| open(&world, snapshot(0, 0)).await);
+    store.append(&run(1..9, 1)).unwrap();
+    let first_flush = store.flush();
+    store.append(&run(7..12, 2)).unwrap();
+    model.wl().append(&[run(1..7, 1), run(7..12, 2)].concat()).unwrap();
+    compare(&store, &model);
+    store.set_hard_state(HardState { term: 2, vote: 3, commit: 11, ..HardState::default() }).unwrap();
+    store.compact(snapshot(9, 2), 4).unwrap();
+    assert_eq!((store.first_index(), store.term(3)), (Ok(4), Ok(1)));
+    world.block_on(async |_| first_flush.await.and(store.flush().await)).unwrap();
+    store.append(&run(12..13, 2)).unwrap();
+    drop(store);
+
+    world.power_cut().block_on(async |world| {
+        let mut store = open(&world, snapshot(9, 2)).await;
+        let hard_state = store.initial_state().unwrap().hard_state;
+        assert_eq!((hard_state.term, hard_state.vote, store.last_index()), (2, 3, Ok(11)));
+        assert_eq!(entries(&store, 5, 12, None), Err(StorageError::LogTemporarilyUnavailable.into()));
+        let (fetched, _) = store.fetch().unwrap().await.unwrap();
+        store.offer(fetched);
+        assert_eq!(entries(&store, 5, 12, None), entries(&model, 5, 10, None));
+        store.into_log().close().await.unwrap();
+    });
+}
+
 #[test]
 fn records_of_version_1_are_read() {
     let (wal, _) = Wal::open_on(SimDisk::from_image(&golden_files("raft-rs-v1")), small()).unwrap();

@@ -1,4 +1,4 @@
-//! One asynchronous interface for both kinds of log, so that the store's logic exists once.
+//! One asynchronous interface for each kind of log, so that the store's logic exists once.
 
 use std::future::Future;
 use std::ops::Range;
@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 use samestep_provider_traits::StorageProvider;
 use samestep_replay_traits::Index;
 
-use crate::async_wal::AsyncWal;
+use crate::async_wal::{AsyncWal, LocalWal};
 use crate::blocking::Wal;
 use crate::disk::Disk;
 use crate::error::Error;
@@ -20,12 +20,17 @@ pub(super) trait Source {
 }
 
 pub(super) trait Backend: Source {
+    /// Whether the store keeps each entry in memory until it is applied, because Raft cannot wait for a read.
+    const HOLDS_ENTRIES: bool = true;
+    /// Whether opening keeps the entries that the snapshot covers.
+    const KEEPS_COVERED: bool = false;
+
     fn range(&self) -> Range<Index>;
     fn state_of(&self, slot: u16) -> Option<StateRecord>;
     async fn change(&mut self, change: Change<'_>) -> Result<(), Error>;
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub(super) enum Change<'a> {
     Append(&'a [NewRecord<'a>]),
     PutState(u16, &'a StateRecord),
@@ -48,6 +53,8 @@ impl<D: Disk> Source for Wal<D> {
 }
 
 impl<D: Disk> Backend for Wal<D> {
+    const HOLDS_ENTRIES: bool = false;
+
     fn range(&self) -> Range<Index> {
         self.indices()
     }
@@ -95,10 +102,39 @@ impl<S: StorageProvider> Backend for AsyncWal<S> {
     }
 }
 
-/// Runs a future on a [`Wal`], which blocks instead of waiting.
+impl<S: StorageProvider> Source for LocalWal<S> {
+    async fn read_range(&mut self, range: Range<Index>, bytes_max: u64) -> Result<Vec<Entry>, Error> {
+        Ok(self.entries(range, bytes_max).await?)
+    }
+}
+
+impl<S: StorageProvider> Backend for LocalWal<S> {
+    const KEEPS_COVERED: bool = true;
+
+    fn range(&self) -> Range<Index> {
+        self.indices()
+    }
+
+    fn state_of(&self, slot: u16) -> Option<StateRecord> {
+        self.state(slot)
+    }
+
+    async fn change(&mut self, change: Change<'_>) -> Result<(), Error> {
+        match change {
+            Change::Append(records) => self.append_batch(records).await.map(drop),
+            Change::PutState(slot, record) => self.put_state(slot, record.clone()).await,
+            Change::TruncateSuffix(from) => self.truncate_suffix(from).await,
+            Change::PruneThrough(index) => Ok(self.prune_through(index).await?),
+            Change::RestartAt(first) => Ok(self.restart_at(first).await?),
+            Change::Sync => Ok(()),
+        }
+    }
+}
+
+/// Runs a future that never waits, because its log blocks or its change is only staged.
 pub(super) fn complete<T>(future: impl Future<Output = T>) -> T {
     let Poll::Ready(output) = pin!(future).poll(&mut Context::from_waker(Waker::noop())) else {
-        panic!("a call of the blocking log must not be pending")
+        panic!("a blocking or staged call must not be pending")
     };
     output
 }

@@ -1,8 +1,8 @@
 //! Keeps the log and the store's memory in step.
 
-use std::borrow::Cow;
 use std::ops::Range;
 
+use bytes::Bytes;
 use protobuf::Message;
 use raft::StorageError;
 use raft::eraftpb::{Entry, EntryType, HardState, Snapshot};
@@ -11,6 +11,7 @@ use samestep_replay_traits::Index;
 use super::backend::{Backend, Change, Source};
 use super::invariants::{Violation, check_replacement};
 use super::memory::{Memory, limited, position};
+use super::staged::Staged;
 use crate::error::Error;
 use crate::read::segment_index::StateRecord;
 use crate::record::NewRecord;
@@ -19,17 +20,48 @@ use crate::record::NewRecord;
 pub(super) struct Core<L> {
     pub(super) log: L,
     pub(super) memory: Memory,
+    /// If this is set, changes go here instead of to the log.
+    pub(super) staged: Option<Staged>,
+}
+
+/// An entry as the log stores it.
+#[derive(Debug)]
+pub(super) struct Stored {
+    index: Index,
+    term: u64,
+    slot: u16,
+    pub(super) payload: Bytes,
+}
+
+impl Stored {
+    fn new(entry: &Entry) -> raft::Result<Self> {
+        let is_plain = entry.get_entry_type() == EntryType::EntryNormal && entry.context.is_empty();
+        let (slot, payload) =
+            if is_plain { (PLAIN, entry.data.clone()) } else { (WHOLE, entry.write_to_bytes()?.into()) };
+        Ok(Self { index: Index::new(entry.index), term: entry.term, slot, payload })
+    }
+
+    pub(super) fn record(&self) -> NewRecord<'_> {
+        NewRecord::new(&self.payload).with_slot(self.slot).with_aux(self.term).with_index(self.index)
+    }
 }
 
 impl<L: Backend> Core<L> {
-    pub(super) async fn open(log: L, snapshot: Snapshot, holds_entries: bool) -> raft::Result<Self> {
+    pub(super) async fn open(log: L, snapshot: Snapshot) -> raft::Result<Self> {
         let stored = log.state_of(HARD_STATE).map(|state| HardState::parse_from_bytes(&state.payload));
         let (index, term) = position(&snapshot);
-        let memory = Memory::new(stored.transpose()?.unwrap_or_default(), snapshot, holds_entries);
-        let (range, mut core) = (log.range(), Self { log, memory });
+        let memory = Memory::new(stored.transpose()?.unwrap_or_default(), snapshot, L::HOLDS_ENTRIES);
+        let (range, mut core) = (log.range(), Self { log, memory, staged: None });
         let is_own = core.check_snapshot((index, term), range.start.get()..range.end.get()).await?;
-        // A crash may have come between the application's snapshot and the call that reports it.
-        if range.start.get() <= index {
+        if is_own && L::KEEPS_COVERED {
+            let base = range.start.get();
+            let base_term = core.term_on_disk(base).await?;
+            core.memory.begin_after(base, base_term);
+            while core.memory.last_index < index {
+                core.skip_term(core.memory.last_index + 1, index + 1).await?;
+            }
+        } else if range.start.get() <= index {
+            // A crash may have come between the application's snapshot and the call that reports it.
             let change = if is_own {
                 Change::PruneThrough(Index::new(index))
             } else {
@@ -40,7 +72,7 @@ impl<L: Backend> Core<L> {
         let end = core.log.range().end.get();
         while core.memory.last_index + 1 < end {
             let next = core.memory.last_index + 1;
-            if holds_entries {
+            if L::HOLDS_ENTRIES {
                 read(&mut core.log, next, end, None)
                     .await?
                     .into_iter()
@@ -61,19 +93,13 @@ impl<L: Backend> Core<L> {
             self.change(Change::TruncateSuffix(Index::new(from))).await?;
             self.memory.truncate(from);
         }
-        // A batch would be limited by `batch_bytes_max`, and Raft needs no atomicity.
         for entry in entries.iter().filter(|entry| entry.index >= from) {
-            let is_plain = entry.get_entry_type() == EntryType::EntryNormal && entry.context.is_empty();
-            let (slot, bytes) = if is_plain {
-                (PLAIN, Cow::Borrowed(&entry.data[..]))
-            } else {
-                (WHOLE, entry.write_to_bytes()?.into())
-            };
-            let record = NewRecord::new(&bytes)
-                .with_slot(slot)
-                .with_aux(entry.term)
-                .with_index(Index::new(entry.index));
-            self.change(Change::Append(&[record])).await?;
+            let stored = Stored::new(entry)?;
+            match &mut self.staged {
+                Some(staged) => staged.push_entry(stored),
+                // A batch would be limited by `batch_bytes_max`, and Raft needs no atomicity.
+                None => self.log.change(Change::Append(&[stored.record()])).await.map_err(other)?,
+            }
             self.memory.push(entry.clone());
         }
         Ok(())
@@ -81,9 +107,10 @@ impl<L: Backend> Core<L> {
 
     pub(super) async fn set_hard_state(&mut self, hard_state: HardState) -> raft::Result<()> {
         self.memory.check_hard_state(&hard_state)?;
-        let payload = hard_state.write_to_bytes()?;
-        let record = StateRecord { index: Index::new(hard_state.commit), aux: hard_state.term, payload };
-        self.change(Change::PutState(HARD_STATE, &record)).await?;
+        match &mut self.staged {
+            Some(staged) => staged.hard_state = Some(hard_state.clone()),
+            None => put_hard_state(&mut self.log, &hard_state).await?,
+        }
         self.memory.hard_state = hard_state;
         Ok(())
     }
@@ -100,14 +127,19 @@ impl<L: Backend> Core<L> {
         Ok(())
     }
 
-    pub(super) async fn compact(&mut self, snapshot: Snapshot) -> raft::Result<()> {
+    /// Prunes the entries before `first_kept`, as far as `snapshot` covers them.
+    pub(super) async fn compact(&mut self, snapshot: Snapshot, first_kept: u64) -> raft::Result<()> {
         let (index, term) = position(&snapshot);
+        if index < self.memory.snapshot_index() {
+            return Err(StorageError::Compacted.into());
+        }
         let entry_term = self.memory.term(index)?;
         if entry_term != term {
             return Err(Violation::SnapshotTerm { index, term, entry: index, entry_term }.into());
         }
-        self.change(Change::PruneThrough(Index::new(index))).await?;
-        self.memory.compact(snapshot);
+        let base = index.min(first_kept.saturating_sub(1));
+        self.change(Change::PruneThrough(Index::new(base))).await?;
+        self.memory.compact(snapshot, base);
         Ok(())
     }
 
@@ -155,9 +187,17 @@ impl<L: Backend> Core<L> {
         Ok(read(&mut self.log, index, index + 1, None).await?[0].term)
     }
 
-    async fn change(&mut self, change: Change<'_>) -> raft::Result<()> {
-        self.log.change(change).await.map_err(other)
+    async fn change(&mut self, change: Change<'static>) -> raft::Result<()> {
+        let Some(staged) = &mut self.staged else { return self.log.change(change).await.map_err(other) };
+        staged.push_change(change);
+        Ok(())
     }
+}
+
+pub(super) async fn put_hard_state(log: &mut impl Backend, hard_state: &HardState) -> raft::Result<()> {
+    let payload = hard_state.write_to_bytes()?;
+    let record = StateRecord { index: Index::new(hard_state.commit), aux: hard_state.term, payload };
+    log.change(Change::PutState(HARD_STATE, &record)).await.map_err(other)
 }
 
 pub(super) async fn read(
@@ -182,7 +222,7 @@ pub(super) async fn read(
     Ok(limited(entries.iter(), bytes_max))
 }
 
-fn other(error: impl Into<Error>) -> raft::Error {
+pub(super) fn other(error: impl Into<Error>) -> raft::Error {
     StorageError::Other(Box::new(error.into())).into()
 }
 

@@ -51,7 +51,7 @@ impl Memory {
     /// Checks that a leader's snapshot at `position` keeps each committed entry.
     pub(super) fn check_install(&self, position: (u64, u64)) -> raft::Result<()> {
         let commit = self.commit();
-        if position.0 + 1 < self.first_index() {
+        if position.0 < self.snapshot_index() {
             return Err(StorageError::SnapshotOutOfDate.into());
         }
         if position.0 < commit {

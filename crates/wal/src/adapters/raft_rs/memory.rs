@@ -14,7 +14,9 @@ pub(super) struct Memory {
     snapshot: Snapshot,
     /// Raft has asked for a snapshot, and `snapshot` was too old.
     pub(super) wants_snapshot: Cell<bool>,
-    /// The first index and the term of each run of entries with equal terms. The first run includes the snapshot.
+    /// The entry before the first one. It is the snapshot's last entry, or an earlier one.
+    base: u64,
+    /// The first index and the term of each run of entries with equal terms. The first run includes `base`.
     terms: Vec<(u64, u64)>,
     pub(super) last_index: u64,
     /// The newest entries.
@@ -35,6 +37,7 @@ impl Memory {
             hard_state,
             snapshot,
             wants_snapshot,
+            base: index,
             terms,
             last_index: index,
             cache,
@@ -47,8 +50,17 @@ impl Memory {
         *self = Self::new(self.hard_state.clone(), snapshot, self.released != u64::MAX);
     }
 
-    pub(super) fn compact(&mut self, snapshot: Snapshot) {
+    /// Lets a new log end at `base`, an entry of `term` before the snapshot's last one. [`Self::skip`] adds the others.
+    pub(super) fn begin_after(&mut self, base: u64, term: u64) {
+        self.base = base;
+        self.last_index = base;
+        self.terms = vec![(base, term)];
+    }
+
+    /// Removes the entries through `base`, which `snapshot` covers.
+    pub(super) fn compact(&mut self, snapshot: Snapshot, base: u64) {
         self.snapshot = snapshot;
+        self.base = self.base.max(base);
         self.wants_snapshot.set(false);
         let first = self.first_index();
         self.terms.drain(..self.terms.partition_point(|(start, _)| *start < first) - 1);
@@ -98,11 +110,20 @@ impl Memory {
 
     /// The last entry that is known to be committed.
     pub(super) fn commit(&self) -> u64 {
-        self.hard_state.commit.max(self.first_index() - 1)
+        self.hard_state.commit.max(self.snapshot_index())
     }
 
     pub(super) fn first_index(&self) -> u64 {
-        position(&self.snapshot).0 + 1
+        self.base + 1
+    }
+
+    pub(super) fn snapshot_index(&self) -> u64 {
+        position(&self.snapshot).0
+    }
+
+    /// The entries from this one on are in memory.
+    pub(super) fn first_cached(&self) -> u64 {
+        self.last_index + 1 - to_u64(self.cache.len())
     }
 
     pub(super) fn term(&self, index: u64) -> raft::Result<u64> {
@@ -116,7 +137,7 @@ impl Memory {
         let members = self.snapshot.get_metadata().get_conf_state();
         let lists = [&members.voters, &members.learners, &members.voters_outgoing];
         let is_member = to == 0 || lists.iter().any(|ids| ids.contains(&to));
-        if !is_member || position(&self.snapshot).0 < index_min.max(1) {
+        if !is_member || self.snapshot_index() < index_min.max(1) {
             self.wants_snapshot.set(true);
             return Err(StorageError::SnapshotTemporarilyUnavailable.into());
         }

@@ -1,4 +1,4 @@
-//! The log store of raft-rs, on either kind of log.
+//! The log store of raft-rs, on each kind of log.
 
 use std::cell::RefCell;
 
@@ -6,22 +6,25 @@ use raft::eraftpb::{Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use samestep_provider_traits::StorageProvider;
 
-use crate::async_wal::AsyncWal;
+use crate::async_wal::{AsyncWal, LocalWal};
 use crate::blocking::Wal;
 use crate::disk::Disk;
 
 mod backend;
 mod durable;
 mod invariants;
+mod local;
 mod memory;
+mod staged;
 
 use self::backend::complete;
 use self::durable::Core;
 
 /// A log store for raft-rs 0.7, with the feature `raft-rs`. `L` is a [`Wal`], or an [`AsyncWal`] with the same methods
-/// as futures.
+/// as futures. With a [`LocalWal`], Raft continues while the log syncs: see [`Self::flush`]. The crate
+/// `samestep-replica` is a whole node on that form.
 ///
-/// Open the log with [`CommitPolicy::NoSync`](crate::CommitPolicy::NoSync). For each `Ready`, store its snapshot, its
+/// Open a `Wal` or an `AsyncWal` with [`CommitPolicy::NoSync`](crate::CommitPolicy::NoSync). For each `Ready`, store its snapshot, its
 /// entries and its hard state, in this order, and then call `sync` once. After an error of the log, open it again.
 ///
 /// The application stores its snapshots, and passes the newest to `open`. Its metadata has the membership. Before the
@@ -32,7 +35,7 @@ use self::durable::Core;
 /// removing a committed entry, leaving a gap, or taking back a term, a vote or a commit. The store then stays usable.
 ///
 /// The store keeps that snapshot, the first index of each term and the newest entries in memory: 1 MiB of them, and on
-/// an `AsyncWal` all that are not applied. A record is an entry's data, with its term in `aux`. State slot 1 has the
+/// an async log all that are not applied. A record is an entry's data, with its term in `aux`. State slot 1 has the
 /// hard state.
 ///
 /// ```
@@ -85,7 +88,7 @@ impl<D: Disk> RaftRsStore<Wal<D>> {
     /// Takes over `wal`, and removes the entries that `snapshot` covers or replaces. Fails if entries after it are
     /// pruned, or if it contradicts a committed entry.
     pub fn open(wal: Wal<D>, snapshot: Snapshot) -> raft::Result<Self> {
-        complete(Core::open(wal, snapshot, false)).map(Self::new)
+        complete(Core::open(wal, snapshot)).map(Self::new)
     }
 
     /// Appends `entries`. They replace those with the same or a higher index.
@@ -110,7 +113,7 @@ impl<D: Disk> RaftRsStore<Wal<D>> {
 
     /// Prunes the entries that this node's own snapshot covers, which the application has made durable.
     pub fn compact(&mut self, snapshot: Snapshot) -> raft::Result<()> {
-        complete(self.core.compact(snapshot))
+        complete(self.core.compact(snapshot, u64::MAX))
     }
 }
 
@@ -118,7 +121,7 @@ impl<S: StorageProvider> RaftRsStore<AsyncWal<S>> {
     /// Like the blocking form. Reads all entries after `snapshot`, because Raft cannot wait for those that it applies.
     pub async fn open(wal: AsyncWal<S>, snapshot: Snapshot) -> raft::Result<Self> {
         wal.spend_budget().await;
-        Core::open(wal, snapshot, true).await.map(Self::new)
+        Core::open(wal, snapshot).await.map(Self::new)
     }
 
     /// Appends `entries`. They replace those with the same or a higher index.
@@ -146,7 +149,7 @@ impl<S: StorageProvider> RaftRsStore<AsyncWal<S>> {
     /// Prunes the entries that this node's own snapshot covers, which the application has made durable.
     pub async fn compact(&mut self, snapshot: Snapshot) -> raft::Result<()> {
         self.core.log.spend_budget().await;
-        self.core.compact(snapshot).await
+        self.core.compact(snapshot, u64::MAX).await
     }
 
     /// Lets the entries up to `index` leave the memory. Call it after `RawNode::advance_apply_to(index)`.
@@ -180,6 +183,40 @@ impl<L> RaftRsStore<L> {
     /// then, the store offers that follower no snapshot, and Raft asks again.
     pub fn wants_snapshot(&self) -> bool {
         self.core.memory.wants_snapshot.get()
+    }
+
+    /// The log, for example for its metrics. Do not change its entries or its state slot 1.
+    pub fn log(&self) -> &L {
+        &self.core.log
+    }
+
+    /// Returns the log, so that you can close it. A `RawNode` has its store in `raft.r.raft_log.store`.
+    pub fn into_log(self) -> L {
+        self.core.log
+    }
+
+    /// The entries for [`Storage::entries`] on a log that cannot block.
+    fn entries_without_io(
+        &self,
+        low: u64,
+        high: u64,
+        bytes_max: Option<u64>,
+        context: GetEntriesContext,
+    ) -> raft::Result<Vec<Entry>> {
+        if let Some(entries) = self.core.memory.entries(low, high, bytes_max)? {
+            return Ok(entries);
+        }
+        if !context.can_async() {
+            return Err(StorageError::Unavailable.into());
+        }
+        // The first entry is applied, so it never changes. Later ones may have been replaced.
+        if let Some(entries) = self.fetched.iter().find(|entries| entries[0].index == low) {
+            let is_current =
+                |entry: &&Entry| entry.index < high && self.core.memory.term(entry.index) == Ok(entry.term);
+            return Ok(memory::limited(entries.iter().take_while(is_current), bytes_max));
+        }
+        self.wanted.borrow_mut().push(Wanted { low, high, bytes_max, context });
+        Err(StorageError::LogTemporarilyUnavailable.into())
     }
 
     fn new(core: Core<L>) -> Self {
@@ -240,19 +277,20 @@ impl<S: StorageProvider> Storage for RaftRsStore<AsyncWal<S>> {
         bytes_max: impl Into<Option<u64>>,
         context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
-        let bytes_max = bytes_max.into();
-        if let Some(entries) = self.core.memory.entries(low, high, bytes_max)? {
-            return Ok(entries);
-        }
-        if !context.can_async() {
-            return Err(StorageError::Unavailable.into());
-        }
-        // The first entry is applied, so it never changes. Later ones may have been replaced.
-        if let Some(entries) = self.fetched.iter().find(|entries| entries[0].index == low) {
-            let is_current = |entry: &&Entry| entry.index < high && self.term(entry.index) == Ok(entry.term);
-            return Ok(memory::limited(entries.iter().take_while(is_current), bytes_max));
-        }
-        self.wanted.borrow_mut().push(Wanted { low, high, bytes_max, context });
-        Err(StorageError::LogTemporarilyUnavailable.into())
+        self.entries_without_io(low, high, bytes_max.into(), context)
+    }
+}
+
+impl<S: StorageProvider> Storage for RaftRsStore<LocalWal<S>> {
+    from_memory!();
+
+    fn entries(
+        &self,
+        low: u64,
+        high: u64,
+        bytes_max: impl Into<Option<u64>>,
+        context: GetEntriesContext,
+    ) -> raft::Result<Vec<Entry>> {
+        self.entries_without_io(low, high, bytes_max.into(), context)
     }
 }

@@ -1,0 +1,83 @@
+//! The store on a [`LocalWal`], whose futures do not borrow the `RawNode`.
+
+use raft::GetEntriesContext;
+use raft::eraftpb::{Entry, HardState, Snapshot};
+use samestep_provider_traits::StorageProvider;
+
+use super::backend::complete;
+use super::durable::{self, Core};
+use super::staged::Staged;
+use super::{RaftRsStore, Wanted};
+use crate::async_wal::LocalWal;
+
+/// On a [`LocalWal`], Raft continues while the log syncs. Each change takes effect in memory at once, so call
+/// `RawNode::advance_append_async` after the changes of a `Ready`. [`Self::flush`] then makes them durable.
+impl<S: StorageProvider> RaftRsStore<LocalWal<S>> {
+    /// Like the blocking form, but keeps the entries that `snapshot` covers. Reads all later entries, because Raft
+    /// cannot wait for those that it applies. The log's `batch_bytes_max` must be at least 1 MiB.
+    pub async fn open(wal: LocalWal<S>, snapshot: Snapshot) -> raft::Result<Self> {
+        let mut core = Core::open(wal, snapshot).await?;
+        core.staged = Some(Staged::default());
+        Ok(Self::new(core))
+    }
+
+    /// Appends `entries`. They replace those with the same or a higher index.
+    pub fn append(&mut self, entries: &[Entry]) -> raft::Result<()> {
+        complete(self.core.append(entries))
+    }
+
+    /// Stores the term, the vote and the commit index. After a restart, the commit index may be lower.
+    pub fn set_hard_state(&mut self, hard_state: HardState) -> raft::Result<()> {
+        complete(self.core.set_hard_state(hard_state))
+    }
+
+    /// Replaces all entries with a leader's snapshot, which the application has made durable.
+    pub fn install_snapshot(&mut self, snapshot: Snapshot) -> raft::Result<()> {
+        complete(self.core.install(snapshot))
+    }
+
+    /// Takes this node's own snapshot, which the application has made durable. Prunes the entries that it covers, except
+    /// those from `first_kept` on. A follower that lacks only kept entries needs no snapshot.
+    pub fn compact(&mut self, snapshot: Snapshot, first_kept: u64) -> raft::Result<()> {
+        complete(self.core.compact(snapshot, first_kept))
+    }
+
+    /// Returns a future that makes all changes so far durable. Afterwards, call `RawNode::on_persist_ready`, and send
+    /// the persisted messages. The future must succeed before the next one is polled. Otherwise, open the log again.
+    pub fn flush(&mut self) -> impl Future<Output = raft::Result<()>> + use<S> {
+        let staged = self.core.staged.replace(Staged::default());
+        staged.expect("a store on a `LocalWal` must stage its changes").write(self.core.log.clone())
+    }
+
+    /// Lets the entries up to `index` leave the memory. Call it after `RawNode::advance_apply_to(index)`.
+    pub fn set_applied(&mut self, index: u64) {
+        self.core.memory.release_through(index);
+    }
+
+    /// If Raft wants old entries for a slow follower, returns a future that reads them. Pass its entries to
+    /// [`Self::offer`], and then its context to `RawNode::on_entries_fetched`.
+    pub fn fetch(
+        &mut self,
+    ) -> Option<impl Future<Output = raft::Result<(Vec<Entry>, GetEntriesContext)>> + use<S>> {
+        let wanted = self.wanted.get_mut();
+        wanted.retain(|wanted| wanted.low >= self.core.memory.first_index());
+        let Wanted { low, high, bytes_max, context } = (!wanted.is_empty()).then(|| wanted.remove(0))?;
+        // Raft repeats its request with each proposal.
+        wanted.retain(|other| other.low != low);
+        // These entries are applied, so they are durable and never change.
+        let high = high.min(self.core.memory.first_cached());
+        let mut log = self.core.log.clone();
+        Some(async move {
+            match durable::read(&mut log, low, high, bytes_max).await {
+                Err(_) if log.indices().start.get() > low => Ok((Vec::new(), context)),
+                entries => Ok((entries?, context)),
+            }
+        })
+    }
+
+    /// Keeps the entries of [`Self::fetch`] in memory, in place of the earlier ones.
+    pub fn offer(&mut self, entries: Vec<Entry>) {
+        self.fetched.clear();
+        self.fetched.extend((!entries.is_empty()).then_some(entries));
+    }
+}
