@@ -35,3 +35,16 @@ pub trait AsyncClient<M: Checker>: Sized + 'static {
     /// Performs `operation` once. After an error or a timeout, the outcome is unknown, and the client is dropped.
     fn call(&mut self, operation: M::Operation) -> impl Future<Output = Fallible<Answer<M::Outcome>>>;
 }
+
+/// A subscription to all writes of a system, as a task on the simulator's network. See [`Workload::watchers`].
+///
+/// [`Workload::watchers`]: crate::Workload::watchers
+pub trait Watcher: Sized + 'static {
+    /// Subscribes from `node`, through the servers with these host names. It must get each write that begins after this
+    /// call has returned. After an error, the workload tries again.
+    fn open(node: &SimContext, servers: &[&str]) -> impl Future<Output = Fallible<Self>>;
+
+    /// Waits for the next write, and returns its value, element or record. It must connect again by itself, for as long
+    /// as that takes, because an error fails the test.
+    fn next(&mut self) -> impl Future<Output = Fallible<u64>>;
+}

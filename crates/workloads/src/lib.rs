@@ -5,6 +5,7 @@
 //! | [`Workload`] | adds the clients and the check to a test |
 //! | [`Client`] | the adapter to a blocking client library, or to an embedded store |
 //! | [`AsyncClient`] | the adapter for a client that is a task of the simulator |
+//! | [`Watcher`] | the adapter to a stream of all writes |
 //! | [`Checker`] | judges the history that clients in any language record |
 //!
 #![doc = include_str!("../README.md")]
@@ -21,7 +22,7 @@ mod guest;
 
 mod workload;
 
-pub use client::{AsyncClient, Client, Fallible};
+pub use client::{AsyncClient, Client, Fallible, Watcher};
 pub use generators::Model;
 pub use history::{Checker, ParseCheckerError};
 /// The checkers, with their operations and outcomes.

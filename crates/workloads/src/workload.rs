@@ -11,9 +11,9 @@ use samestep_guest::Program;
 use samestep_oracle::Recording;
 use samestep_sim::{Node, Test};
 
-use crate::client::{AsyncClient, Client};
+use crate::client::{AsyncClient, Client, Watcher};
 use crate::connector::Direct;
-use crate::driver::{Driver, PAUSE_MIN, Settings};
+use crate::driver::{Driver, PAUSE_MIN, Settings, watch};
 use crate::generators::Model;
 use crate::guest::{Configure, Remote, Store};
 
@@ -24,7 +24,8 @@ use crate::guest::{Configure, Remote, Store};
 ///
 /// 1. **Setup.** A client repeats a first call until each server has answered. Faults usually begin after that.
 /// 2. **Work.** Each client calls one server, and draws another one after an error, a timeout or four refusals. Each
-///    confirmed write is [progress](samestep_sim::mark_progress) for the search.
+///    confirmed write is [progress](samestep_sim::mark_progress) for the search. With several servers, each also has a
+///    reader, which never leaves it, and reads the last confirmed write.
 /// 3. **Final reads.** After healing, a server must confirm a write. Then a client reads everything through each server,
 ///    and the checker judges all calls.
 ///
@@ -47,6 +48,8 @@ impl<M: Model> Workload<M> {
             timeout: Duration::from_secs(2),
             settle_time: Duration::from_secs(2),
             recovery_limit: Duration::from_secs(60),
+            has_readers: true,
+            watchers: None,
         };
         Self {
             checker: checker.with_final_reads(),
@@ -70,6 +73,32 @@ impl<M: Model> Workload<M> {
             "a workload needs 1 to {CLIENTS_MAX} clients, not {count}"
         );
         self.settings.clients = count;
+        self
+    }
+
+    /// Omits the reader that each of several servers has by default. Runs are then faster, but rarely find a deposed
+    /// leader that answers from an old state.
+    #[must_use]
+    pub const fn without_readers(mut self) -> Self {
+        self.settings.has_readers = false;
+        self
+    }
+
+    /// Adds `count` clients that watch all writes. Default: none. Each must get each confirmed write once. If one write
+    /// was confirmed before another began, they must arrive in that order.
+    ///
+    /// # Panics
+    ///
+    /// If `count` is not from 1 to 256, or if the checker is `Transactions` or `Bank`.
+    #[must_use]
+    #[track_caller]
+    pub fn watchers<W: Watcher>(mut self, count: usize) -> Self {
+        assert!(
+            (1..=CLIENTS_MAX).contains(&count),
+            "a workload can have 1 to {CLIENTS_MAX} watchers, not {count}"
+        );
+        assert!(M::WRITTEN.is_some(), "watchers need the checker `Set`, `Log` or `Registers`");
+        self.settings.watchers = Some((count, watch::<W>));
         self
     }
 

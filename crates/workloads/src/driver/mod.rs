@@ -3,17 +3,19 @@
 mod coverage;
 mod session;
 mod verdict;
+mod watches;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
 use samestep_oracle::{Answer, CallId, RecordedCall, Recording};
-use samestep_provider_traits::{RandomProvider, TimeProvider};
+use samestep_provider_traits::{JoinHandle, RandomProvider, TaskProvider, TimeProvider};
 use samestep_sim::{SimContext, Test};
 
 use self::session::{Attempt, Session};
+pub(crate) use self::watches::{Watch, watch};
 use crate::client::Fallible;
 use crate::connector::Connector;
 use crate::generators::{Generator, Model, one_of};
@@ -27,6 +29,8 @@ pub(crate) struct Settings {
     pub(crate) timeout: Duration,
     pub(crate) settle_time: Duration,
     pub(crate) recovery_limit: Duration,
+    pub(crate) has_readers: bool,
+    pub(crate) watchers: Option<(usize, Watch)>,
 }
 
 /// The state of one run that outlives all programs.
@@ -42,6 +46,10 @@ pub(crate) struct Driver<M: Model, C> {
     recording: Rc<RefCell<Recording<M::Operation, M::Outcome>>>,
     /// The server that each call went to.
     targets: RefCell<BTreeMap<CallId, Rc<str>>>,
+    /// For each confirmed write, the number of calls that had begun before its answer.
+    confirmed: RefCell<BTreeMap<CallId, usize>>,
+    /// The number of clients that have ended their work.
+    finished: Cell<usize>,
 }
 
 impl<M: Model, C: Connector<M>> Driver<M, C> {
@@ -64,12 +72,20 @@ impl<M: Model, C: Connector<M>> Driver<M, C> {
             group: group.to_owned(),
             recording,
             targets: RefCell::default(),
+            confirmed: RefCell::default(),
+            finished: Cell::new(0),
         });
         let name = format!("{group}-{}", M::NAME);
         let shared = Rc::clone(&driver);
         test.setup(&format!("{name}-setup"), move |node| Rc::clone(&shared).set_up(node));
         let shared = Rc::clone(&driver);
         test.clients(&format!("{name}-client"), settings.clients, move |node| Rc::clone(&shared).work(node));
+        if let Some((count, watch)) = settings.watchers {
+            let shared = Rc::clone(&driver);
+            test.clients(&format!("{name}-watcher"), count, move |node| {
+                Rc::clone(&shared).check_watch(node, watch)
+            });
+        }
         test.finally(&name, move |node| driver.finish(node));
     }
 
@@ -93,10 +109,17 @@ impl<M: Model, C: Connector<M>> Driver<M, C> {
         let mut server = &servers[node.number() % servers.len()];
         let mut failures_in_a_row = 0;
         let began_at = node.time().now();
+        // The clients' nodes share the readers among them.
+        let has_readers = self.settings.has_readers && servers.len() > 1;
+        let read = (node.number()..servers.len()).step_by(self.settings.clients).filter(|_| has_readers);
+        let reader = |number| node.task().spawn("reader", Rc::clone(&self).read(node.clone(), number, pause));
+        let readers: Vec<_> = read.map(reader).collect();
         let elapsed = || node.time().now().saturating_sub(began_at);
         while elapsed() < duration {
             match session.call(server, || self.generator.borrow_mut().next(random)).await? {
-                Attempt::Done { .. } => failures_in_a_row = 0,
+                Attempt::Done { is_write: true } => failures_in_a_row = 0,
+                // A follower may serve reads, and refuse each write.
+                Attempt::Done { is_write: false } => {}
                 Attempt::Refused => failures_in_a_row += 1,
                 Attempt::Unknown(_) => {
                     failures_in_a_row = REFUSALS_MAX;
@@ -112,7 +135,28 @@ impl<M: Model, C: Connector<M>> Driver<M, C> {
             node.sleep(if self.is_in_step { rest } else { random.random_range(Duration::ZERO..pause * 2) })
                 .await;
         }
+        for reader in readers {
+            reader.abort();
+            reader.await.unwrap_or(Ok(()))?;
+        }
+        self.finished.set(self.finished.get() + 1);
         Ok(())
+    }
+
+    /// Reads from one server, whatever it answers. The other clients wait in a write at a deposed leader, and then leave
+    /// it. So only a reader is there while that server answers from an old state.
+    async fn read(self: Rc<Self>, node: SimContext, server: usize, pause: Duration) -> Fallible {
+        let mut session = Session::new(&self, &node, (self.settings.clients + 1 + server) as u64);
+        session.reports_outages = false;
+        let server = &self.servers(&node)?[server];
+        loop {
+            node.sleep(pause).await;
+            if let Attempt::Unknown(_) =
+                session.call(server, || self.generator.borrow().recent_read()).await?
+            {
+                node.sleep(RETRY_PAUSE).await;
+            }
+        }
     }
 
     /// Shows that the system has recovered, reads everything through each server, and checks the calls.
@@ -237,5 +281,5 @@ const CALLS_PER_CLIENT: u32 = 200;
 /// Ends the workload of a system whose calls take no time.
 pub(crate) const PAUSE_MIN: Duration = Duration::from_micros(100);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// After this many refusals in a row, a client draws its server again.
+/// After this many refusals without a confirmed write, a client draws its server again.
 const REFUSALS_MAX: u32 = 4;

@@ -16,6 +16,8 @@ pub(super) struct Session<'a, M: Model, C: Connector<M>> {
     driver: &'a Driver<M, C>,
     node: &'a SimContext,
     client: u64,
+    /// A reader stays with a server that is down, which is no sign of a new outage.
+    pub(super) reports_outages: bool,
     connection: Option<(Rc<str>, C::Connection)>,
 }
 
@@ -31,7 +33,7 @@ pub(super) enum Attempt {
 
 impl<'a, M: Model, C: Connector<M>> Session<'a, M, C> {
     pub(super) const fn new(driver: &'a Driver<M, C>, node: &'a SimContext, client: u64) -> Self {
-        Self { driver, node, client, connection: None }
+        Self { driver, node, client, reports_outages: true, connection: None }
     }
 
     /// Performs `operations` in order, until one is not done.
@@ -59,7 +61,9 @@ impl<'a, M: Model, C: Connector<M>> Session<'a, M, C> {
             Ok(attempt) => Ok(attempt),
             Err(ConnectionError::Fatal(error)) => Err(error),
             Err(ConnectionError::Broken(reason)) => {
-                self.driver.generator.borrow_mut().handle_outage();
+                if self.reports_outages {
+                    self.driver.generator.borrow_mut().handle_outage();
+                }
                 self.node.providers().note_error(&format!("{server}: {reason}"));
                 Ok(Attempt::Unknown(reason))
             }
@@ -92,8 +96,11 @@ impl<'a, M: Model, C: Connector<M>> Session<'a, M, C> {
             Answer::Unknown => Attempt::Unknown("the adapter answered `Unknown`".to_owned()),
         };
         driver.recording.borrow_mut().answer(call, answer);
-        if matches!(attempt, Attempt::Done { is_write: true }) && !C::MARKS_WRITES {
-            mark_write();
+        if matches!(attempt, Attempt::Done { is_write: true }) {
+            driver.confirmed.borrow_mut().insert(call, driver.recording.borrow().calls().len());
+            if !C::MARKS_WRITES {
+                mark_write();
+            }
         }
         Ok(attempt)
     }

@@ -4,12 +4,14 @@ use samestep_oracle::{Log, LogOperation, LogOutcome};
 use samestep_provider_traits::RandomProvider;
 use samestep_sim::{SimRandomProvider, Test};
 
-use super::{Generator, Kind, Model, Reads, Sealed, Values};
+use super::{Generator, Kind, Model, Reads, Sealed, Values, Written};
 
 impl Model for Log {}
 
 impl Sealed for Log {
     const NAME: &str = "log";
+    const WRITTEN: Option<Written<LogOperation>> =
+        Some(|operation| if let LogOperation::Append(record) = operation { Some(*record) } else { None });
 
     fn is_write(operation: &LogOperation, _: &LogOutcome) -> bool {
         matches!(operation, LogOperation::Append(_))
@@ -60,6 +62,10 @@ impl Generator<Log> for Records {
 
     fn last_write(&mut self, _: &SimRandomProvider) -> LogOperation {
         LogOperation::Append(self.values.next())
+    }
+
+    fn recent_read(&self) -> LogOperation {
+        LogOperation::Read { from: self.from }
     }
 
     fn final_reads(&self) -> Vec<LogOperation> {

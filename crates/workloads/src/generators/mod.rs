@@ -45,9 +45,14 @@ pub trait Sealed: Checker + Sized {
 
     fn kind(operation: &Self::Operation) -> Kind;
 
+    /// The value that an operation writes, for a model whose operations write at most one.
+    const WRITTEN: Option<Written<Self::Operation>> = None;
+
     /// Draws the mix of operations for one run.
     fn generator(&self, test: &mut Test) -> Box<dyn Generator<Self>>;
 }
+
+pub(crate) type Written<O> = fn(&O) -> Option<u64>;
 
 #[expect(unnameable_types, reason = "a part of the sealed trait")]
 pub trait Generator<M: Checker> {
@@ -63,6 +68,11 @@ pub trait Generator<M: Checker> {
 
     /// A write that overwrites nothing, so that it hides no loss.
     fn last_write(&mut self, random: &SimRandomProvider) -> M::Operation;
+
+    /// A read that shows the last confirmed write, if the system is not behind.
+    fn recent_read(&self) -> M::Operation {
+        self.final_reads().pop().expect("a model must have a read")
+    }
 
     /// Operations that read all data.
     fn final_reads(&self) -> Vec<M::Operation>;

@@ -7,12 +7,16 @@ use samestep_provider_traits::RandomProvider;
 use samestep_sim::{SimRandomProvider, Test};
 
 use super::keys::Keys;
-use super::{Generator, Kind, Model, Reads, Sealed, Values, one_of};
+use super::{Generator, Kind, Model, Reads, Sealed, Values, Written, one_of};
 
 impl Model for Registers {}
 
 impl Sealed for Registers {
     const NAME: &str = "registers";
+    const WRITTEN: Option<Written<Operation>> = Some(|(_, operation)| match operation {
+        RegisterOperation::Read => None,
+        RegisterOperation::Write(new) | RegisterOperation::CompareAndSet { new, .. } => *new,
+    });
 
     fn is_write(_: &Operation, outcome: &RegisterOutcome<u64>) -> bool {
         *outcome == RegisterOutcome::Done
@@ -34,6 +38,7 @@ impl Sealed for Registers {
             values: Values::default(),
             known: BTreeMap::new(),
             verified: BTreeSet::new(),
+            last_written: 0,
         })
     }
 }
@@ -47,6 +52,7 @@ struct Store {
     known: BTreeMap<u64, u64>,
     /// The keys that were read since the last outage. A write to another key could hide the loss of its value.
     verified: BTreeSet<u64>,
+    last_written: u64,
 }
 
 type Operation = (u64, RegisterOperation<u64>);
@@ -82,6 +88,7 @@ impl Generator<Registers> for Store {
             ) => {
                 self.known.extend(new.map(|value| (*key, value)));
                 self.keys.count_write(*key);
+                self.last_written = *key;
             }
             _ => {}
         }
@@ -93,6 +100,10 @@ impl Generator<Registers> for Store {
 
     fn last_write(&mut self, _: &SimRandomProvider) -> Operation {
         (self.keys.unused(), RegisterOperation::Write(Some(self.values.next())))
+    }
+
+    fn recent_read(&self) -> Operation {
+        (self.last_written, RegisterOperation::Read)
     }
 
     fn final_reads(&self) -> Vec<Operation> {

@@ -4,12 +4,14 @@ use samestep_oracle::{Set, SetOperation, SetOutcome};
 use samestep_provider_traits::RandomProvider;
 use samestep_sim::{SimRandomProvider, Test};
 
-use super::{Generator, Kind, Model, Reads, Sealed, Values, one_of};
+use super::{Generator, Kind, Model, Reads, Sealed, Values, Written, one_of};
 
 impl Model for Set {}
 
 impl Sealed for Set {
     const NAME: &str = "set";
+    const WRITTEN: Option<Written<SetOperation>> =
+        Some(|operation| if let SetOperation::Add(element) = operation { Some(*element) } else { None });
 
     fn is_write(operation: &SetOperation, _: &SetOutcome) -> bool {
         *operation != SetOperation::Read

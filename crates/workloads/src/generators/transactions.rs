@@ -32,7 +32,7 @@ impl Sealed for Transactions {
 
     fn generator(&self, test: &mut Test) -> Box<dyn Generator<Self>> {
         let reads = Reads::draw(test, [0.5, 0.3, 0.8]);
-        Box::new(Lists { reads, keys: Keys::draw(test), values: Values::default() })
+        Box::new(Lists { reads, keys: Keys::draw(test), values: Values::default(), last_written: 0 })
     }
 }
 
@@ -40,6 +40,7 @@ struct Lists {
     reads: Reads,
     keys: Keys,
     values: Values,
+    last_written: u64,
 }
 
 impl Generator<Transactions> for Lists {
@@ -59,12 +60,17 @@ impl Generator<Transactions> for Lists {
         for step in steps {
             if let ListOperation::Append(key, _) = step {
                 self.keys.count_write(*key);
+                self.last_written = *key;
             }
         }
     }
 
     fn last_write(&mut self, random: &SimRandomProvider) -> Vec<ListOperation> {
         vec![ListOperation::Append(self.keys.any(random), self.values.next())]
+    }
+
+    fn recent_read(&self) -> Vec<ListOperation> {
+        vec![ListOperation::Read(self.last_written)]
     }
 
     fn final_reads(&self) -> Vec<Vec<ListOperation>> {

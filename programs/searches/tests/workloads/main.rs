@@ -6,6 +6,7 @@ mod memory;
 mod models;
 mod phases;
 mod servers;
+mod watches;
 
 use samestep_sim::{Check, Test};
 use samestep_test_support::{Capability, Missing};
