@@ -86,7 +86,7 @@ fn build(binary: Binary, profile: Profile) -> Result<ExitStatus, Box<dyn Error>>
     command.args(["build", "--workspace", "--exclude=samestep-lane-runner", "--bin", &binary.name()]);
     if binary != Binary::Whole {
         // These make wal depend on Raft.
-        command.args(["--exclude=samestep-lanes", "--exclude=samestep-replicated-outbox"]);
+        command.args(["--exclude=samestep-lanes", "--exclude=samestep-replica"]);
     }
     if profile == Profile::Release {
         command.arg("--release");

@@ -95,6 +95,7 @@ fn take_requests(
             }
             Ok(Request::Answered(reply)) => Source::Encoded(reply),
             Ok(Request::Echo(text)) => Source::Text(text),
+            Ok(Request::Other(_)) => Source::Encoded(resp::UNKNOWN_COMMAND),
             Err(stop) => break stop,
         });
     };
@@ -108,7 +109,7 @@ fn take_requests(
 }
 
 /// Each item has added bytes to `input`. A read in flight belongs to the result, so a caller may stop waiting for it.
-fn receive(stream: &impl TcpStream, input: &RefCell<BytesMut>) -> impl Stream<Item = Result<(), Error>> {
+pub fn receive(stream: &impl TcpStream, input: &RefCell<BytesMut>) -> impl Stream<Item = Result<(), Error>> {
     let read = move |buffer: Vec<u8>| async move {
         let (count, buffer) = stream.read(buffer).await;
         let count = count?;
@@ -122,7 +123,7 @@ fn receive(stream: &impl TcpStream, input: &RefCell<BytesMut>) -> impl Stream<It
 }
 
 /// Sends the content of `buffer`, and empties it. Receives meanwhile: some clients read nothing until they have sent all.
-async fn send(
+pub async fn send(
     stream: &impl TcpStream,
     buffer: &mut Vec<u8>,
     reads: &mut (impl Stream<Item = Result<(), Error>> + Unpin),

@@ -15,6 +15,8 @@ pub enum Request {
     Answered(&'static str),
     /// A request whose reply is this string.
     Echo(Bytes),
+    /// The words of a request that this server does not have. Its reply is [`UNKNOWN_COMMAND`].
+    Other(Vec<Bytes>),
 }
 
 /// The reason why the input does not start with a request.
@@ -79,7 +81,7 @@ pub fn parse(input: &mut &[u8], session: &mut Session) -> Result<Request, NoRequ
                 "*2\r\n$5\r\nproto\r\n:2\r\n"
             })
         }
-        _ => Request::Answered(UNKNOWN_COMMAND),
+        _ => Request::Other(words.into_iter().map(Bytes::copy_from_slice).collect()),
     };
     *input = &input[end..];
     Ok(request)
@@ -162,9 +164,11 @@ const TOO_LARGE: NoRequest = NoRequest::Refused("-ERR a request may have at most
 const MALFORMED: NoRequest = NoRequest::Refused(
     "-ERR a request must be a RESP array of bulk strings, or a line of words without quotes\r\n",
 );
-pub(crate) const OK: &str = "+OK\r\n";
+/// The reply to a request that has succeeded.
+pub const OK: &str = "+OK\r\n";
 const NO_TRANSACTIONS: &str = "-ERR this server has no transactions: use a pipeline without MULTI\r\n";
 const ABORTED: &str = "-EXECABORT this server has no transactions: use a pipeline without MULTI\r\n";
 const DISK_FULL: &str = "-ERR the disk is full, or refuses new files: delete keys, or free some space\r\n";
-const UNKNOWN_COMMAND: &str =
+/// The reply to [`Request::Other`].
+pub const UNKNOWN_COMMAND: &str =
     "-ERR unknown command or arguments: use GET key, SET key value, DEL key or PING\r\n";

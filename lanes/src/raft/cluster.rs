@@ -1,22 +1,23 @@
 //! Nodes in memory on one bus, each with its own disk.
 
-use samestep_emission::{Outbox, RelayOptions};
+use samestep_emission::{Outbox, Relay, RelayOptions};
 use samestep_lanes_emission::Rng;
 use samestep_memory_providers::{MemoryStorageProvider, MemoryWorld};
-use samestep_provider_traits::Providers;
 use samestep_replay_traits::{LaneError, Seed};
-use samestep_replicated_outbox::node::{Durability, Elections, Node, NodeError, NodeOptions};
-use samestep_wal::TailModel;
+use samestep_replica::sans_io::{Core, Invariants};
 
 use super::bus::{Bus, BusFaults};
+use super::node::Node;
+use super::shop::Orders;
 
-pub(super) type MemoryNode = Node<MemoryStorageProvider>;
+type MemoryCore = Core<Orders, MemoryStorageProvider>;
 
 pub(super) struct Cluster {
     hosts: Vec<Host>,
     pub(super) bus: Bus,
     pub(super) tick: u64,
     setup: Setup,
+    invariants: Invariants,
     /// The leader's power fails, once, when it is about to apply this entry. The second number is the time until it
     /// restarts, in ticks.
     pub(super) kill_leader_at: Option<(u64, u64)>,
@@ -36,7 +37,7 @@ pub(super) struct Setup {
 /// A node and its disk, which outlives the node.
 struct Host {
     world: Option<MemoryWorld>,
-    node: Option<MemoryNode>,
+    node: Option<Node>,
     /// The tick at which a node that is down restarts.
     up_at: Option<u64>,
 }
@@ -51,7 +52,8 @@ impl Cluster {
         };
         let bus = Bus::new(Rng::new(seed.fork("bus")), setup.faults);
         let hosts = (1..=setup.nodes).map(host).collect();
-        let mut cluster = Self { hosts, bus, tick: 0, setup, kill_leader_at: None };
+        let mut cluster =
+            Self { hosts, bus, tick: 0, setup, invariants: Invariants::default(), kill_leader_at: None };
         cluster.start_due_nodes()?;
         Ok(cluster)
     }
@@ -62,13 +64,13 @@ impl Cluster {
         self.tick += 1;
         self.start_due_nodes()?;
         for message in self.bus.arrivals(self.tick) {
-            if let Some(node) = self.node(message.to) {
-                node.step(message);
+            if let Some(node) = &mut self.hosts[slot(message.to)].node {
+                node.step(message)?;
             }
         }
         for id in self.ids() {
             if let Some(node) = self.node(id) {
-                node.tick();
+                node.handle_tick();
             }
             self.persist(id)?;
         }
@@ -79,8 +81,12 @@ impl Cluster {
     pub(super) fn persist(&mut self, id: u64) -> Result<(), LaneError> {
         let host = &mut self.hosts[slot(id)];
         let (Some(world), Some(node)) = (&host.world, &mut host.node) else { return Ok(()) };
-        while let Some(messages) = world.block_on(|_| node.persist())? {
-            self.bus.send(messages, self.tick);
+        self.bus.send(node.persist(world)?, self.tick);
+        // The bus of the clients loses deliveries, so the relay must resend them sooner than on TCP.
+        let is_new = !node.core.serves();
+        if let Some((relay, _)) = node.core.relay().filter(|_| is_new) {
+            *relay =
+                Relay::new(relay.term(), RelayOptions::default().resend_ticks_min(20).resend_ticks_max(80))?;
         }
         Ok(())
     }
@@ -90,23 +96,23 @@ impl Cluster {
         while self.apply_one(id)? {}
         let host = &mut self.hosts[slot(id)];
         if let (Some(world), Some(node)) = (&host.world, &mut host.node) {
-            world.block_on(|_| node.compact())?;
+            node.compact(world)?;
         }
         Ok(())
     }
 
     /// Applies the next committed entry on `id`. Returns `false` if there is none.
     pub(super) fn apply_one(&mut self, id: u64) -> Result<bool, LaneError> {
-        let Some(node) = self.hosts[slot(id)].node.as_mut() else { return Ok(false) };
+        let Some(Node { core: node, .. }) = self.hosts[slot(id)].node.as_mut() else { return Ok(false) };
         if let (Some((at, ticks)), Some((index, _)), true) =
             (self.kill_leader_at, node.next_committed(), node.is_leader())
-            && at == index.get()
+            && at == index
         {
             self.kill_leader_at = None;
             self.kill(id, ticks);
             return Ok(false);
         }
-        Ok(node.apply_next()?.is_some())
+        Ok(node.apply_next()?)
     }
 
     /// Runs `ticks` ticks and applies all committed entries on every node.
@@ -142,16 +148,19 @@ impl Cluster {
 
     /// The node that serves clients. If several do, the one with the highest term.
     pub(super) fn leader(&self) -> Option<u64> {
-        let serving = self.hosts.iter().filter_map(|host| host.node.as_ref()).filter(|node| node.serves());
-        serving.max_by_key(|node| node.term()).map(Node::id)
+        let serving = (1..).zip(&self.hosts).filter_map(|(id, host)| Some((id, &host.node.as_ref()?.core)));
+        serving
+            .filter(|(_, node)| node.serves())
+            .max_by_key(|(_, node)| node.outbox().leader_epoch().term)
+            .map(|(id, _)| id)
     }
 
-    pub(super) fn node(&mut self, id: u64) -> Option<&mut MemoryNode> {
-        self.hosts[slot(id)].node.as_mut()
+    pub(super) fn node(&mut self, id: u64) -> Option<&mut MemoryCore> {
+        self.hosts[slot(id)].node.as_mut().map(|node| &mut node.core)
     }
 
     pub(super) fn outbox(&self, id: u64) -> Option<&Outbox> {
-        self.hosts[slot(id)].node.as_ref().map(Node::outbox)
+        self.hosts[slot(id)].node.as_ref().map(|node| node.core.outbox())
     }
 
     pub(super) fn ids(&self) -> Vec<u64> {
@@ -166,30 +175,15 @@ impl Cluster {
             && outboxes.iter().flatten().all(|outbox| *outbox == *first)
     }
 
-    fn start_due_nodes(&mut self) -> Result<(), NodeError> {
-        let voters = self.ids();
+    fn start_due_nodes(&mut self) -> Result<(), LaneError> {
         for (id, host) in (1..).zip(&mut self.hosts) {
             if host.up_at.is_none_or(|at| at > self.tick) {
                 continue;
             }
             let Some(world) = &host.world else { continue };
-            let relay =
-                RelayOptions { resend_ticks_min: 20, resend_ticks_max: 80, ..RelayOptions::default() };
-            let voters = voters.clone();
-            let Setup { snapshot_entries, checks_quorum, .. } = self.setup;
-            let tail = TailModel::Sector;
-            let (durability, elections) = (Durability::Synced, Elections::ByTime);
-            let options = NodeOptions {
-                id,
-                voters,
-                snapshot_entries,
-                elections,
-                checks_quorum,
-                tail,
-                relay,
-                durability,
-            };
-            let node = world.block_on(|providers| Node::open(providers.storage().clone(), options))?;
+            let mut node = Node::open(world, id, self.setup.nodes, self.setup.snapshot_entries)?;
+            node.core.raft().raft.set_check_quorum(self.setup.checks_quorum);
+            node.core.check(self.invariants.clone());
             host.node = Some(node);
             host.up_at = None;
         }

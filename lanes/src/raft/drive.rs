@@ -88,7 +88,7 @@ impl Drive {
             let leader = cluster.elect()?;
             if let Some(node) = cluster.node(leader) {
                 // A lost proposal is repeated. With the same token it is the same subscription.
-                let _lost = node.propose(&subscribe);
+                let _lost = node.propose_change(&subscribe);
             }
             cluster.run(30)?;
             let leader = cluster.elect()?;
@@ -159,10 +159,10 @@ impl Drive {
     fn apply(&mut self, id: u64) -> Result<(), LaneError> {
         while let Some(node) = self.cluster.node(id) {
             let serves = node.serves();
-            let Some((_, entry)) = node.next_committed() else { break };
-            let window = match Change::decode(entry) {
-                Ok(Change::Emit { .. }) => Some(Window::AfterCommit),
-                Ok(Change::Acknowledge { .. }) => Some(Window::BeforePurge),
+            let Some((_, change)) = node.next_committed() else { break };
+            let window = match change {
+                Some(Change::Emit { .. }) => Some(Window::AfterCommit),
+                Some(Change::Acknowledge { .. }) => Some(Window::BeforePurge),
                 _ => None,
             };
             if serves && window.is_some_and(|window| self.strike(window, id)) {
@@ -170,7 +170,7 @@ impl Drive {
             }
             self.cluster.apply_one(id)?;
         }
-        // Applies installed snapshots, and makes those that are due.
+        // Makes a snapshot if one is due.
         self.cluster.apply(id)
     }
 
@@ -241,7 +241,7 @@ impl Drive {
         let Some((relay, outbox)) = node.relay() else { return };
         // If the node no longer leads, the acknowledgement is lost.
         if let Ok(Some(change)) = relay.handle_ack(outbox, subscription, through) {
-            let _lost = node.propose(&change);
+            let _lost = node.propose_change(&change);
         }
     }
 
@@ -271,7 +271,7 @@ impl Drive {
         let target = Target::Topic(Fingerprint::new(FINGERPRINT));
         let origin = Some(Origin { producer, number: self.number });
         if let Some(node) = self.cluster.node(leader) {
-            let _lost = node.propose(&Change::Emit { target, origin, payload: &payload });
+            let _lost = node.propose_change(&Change::Emit { target, origin, payload: &payload });
         }
     }
 

@@ -37,8 +37,7 @@ const CLUSTERS: [(u64, u64); 2] = [(3, 6), (5, 3)];
 fn multi_replica_3(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
     let seed = context.seed().fork("multi-replica");
     let faults = BusFaults { delay_ticks_max: 1, lost_one_in: 0 };
-    let cluster =
-        Cluster::new(Setup { nodes: 3, faults, snapshot_entries: u64::MAX >> 1, checks_quorum: true }, seed)?;
+    let cluster = Cluster::new(Setup { nodes: 3, faults, snapshot_entries: 500, checks_quorum: true }, seed)?;
     let mut drive = Drive::new(cluster, seed, 10, Plan::Nothing)?;
     drive.lost_one_in = 0;
     let mut lines = TranscriptWriter::new(LineVersion::V1, Numbering::FirstPlaces(10));

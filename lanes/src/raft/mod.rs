@@ -1,13 +1,16 @@
-//! `emission/raft-*`: the outbox on a cluster of Raft nodes, with samestep-wal as their log.
+//! `emission/raft-*`: the outbox on a cluster of samestep-replica.
 
+mod addresses;
 mod bus;
 mod cluster;
 mod drive;
 mod killed;
 mod matrix;
+mod node;
 mod one_transcript;
 mod partition;
 mod rot;
+mod shop;
 mod simulated;
 mod torn;
 

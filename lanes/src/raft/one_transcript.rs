@@ -1,27 +1,29 @@
 //! Performs one script in simulated worlds, on tokio and on uring-rt, and compares the transcripts.
 
-use std::error::Error;
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{self, Scope, ScopedJoinHandle};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
 
-use samestep_lanes_emission::expect;
+use samestep_lanes_emission::{Rng, expect};
 use samestep_lanes_scenario::Scenario;
+use samestep_provider_traits::{JoinHandle, Providers, TaskProvider, TimeProvider};
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
-use samestep_replicated_outbox::runtime::{self, RuntimeName, Server};
-use samestep_replicated_outbox::service::addresses;
-use samestep_replicated_outbox::service::script::{Script, ScriptOutput, Stage};
-use samestep_replicated_outbox::service::stage::{directed, perform_simulated, troubled};
-use samestep_sim::WorldConfig;
+use samestep_replica::sans_io::Invariants;
+use samestep_sim::{Down, NetworkFaults, PartitionStrategy, SimWorld, WorldConfig};
+use samestep_tokio_providers::{TokioProviders, TokioRuntime};
 
-/// The lines of the events that the client processes must be equal in each world.
+use super::addresses;
+use super::shop::{self, Fallible, Shop, Site};
+
+/// The events that the client processes must be equal in each world.
 pub(crate) const ONE_TRANSCRIPT_FULL: Scenario = Scenario {
     name: "emission/outbox-one-transcript-full",
     about: "one script of events and killed nodes in simulated worlds, on tokio and on uring-rt: the client processes the same bytes",
     run: |context, transcript| {
-        one_transcript(&Script::new(context.seed().get()), 3, &RUNTIMES, context, transcript)
+        let mut rng = Rng::new(context.seed());
+        // The leader dies in every other phase.
+        let phase = |number: usize| Phase { victim: number % 2 * (1 + number / 2), events: 1 + rng.below(6) };
+        one_transcript(&[0, 1, 2, 3].map(phase), 3, &RUNTIMES, context, transcript)
     },
 };
 
@@ -29,110 +31,162 @@ pub(crate) const ONE_TRANSCRIPT_FULL: Scenario = Scenario {
 pub(crate) const ONE_TRANSCRIPT: Scenario = Scenario {
     name: "emission/outbox-one-transcript",
     about: "one script of two events and a killed leader in a simulated world and on uring-rt: the client processes the same bytes",
-    run: |context, transcript| one_transcript(&Script::shortest(), 0, &RUNTIMES[1..], context, transcript),
+    run: |context, transcript| {
+        one_transcript(&[Phase { victim: 0, events: 1 }], 0, &RUNTIMES[1..], context, transcript)
+    },
 };
 
+/// A node dies, the client publishes some events, and the node starts again.
+#[derive(Clone, Copy)]
+struct Phase {
+    /// The distance of the node's number from that of the leader.
+    victim: usize,
+    events: u64,
+}
+
+type Runtime = fn(&Path, &[Phase]) -> Fallible<Vec<String>>;
+
 fn one_transcript(
-    script: &Script,
+    script: &[Phase],
     faulty_worlds: u64,
-    runtimes: &[(&str, RuntimeName)],
+    runtimes: &[(&str, Runtime)],
     context: &LaneContext,
     transcript: &mut Transcript,
 ) -> Result<(), LaneError> {
     if !cfg!(target_os = "linux") {
         return Err(LaneError::skipped("uring-rt is for Linux"));
     }
-    let failed = |world: &str, error: &dyn Error| LaneError::failed(format!("{world}: {error}"));
-    let event = Event::new("script").field("events", script.events()).field("killed", script.deaths());
-    transcript.event(&event.field("leaders", script.leaders()));
-    let fault_free = perform_simulated(WorldConfig::new(1), script);
-    let fault_free = fault_free.map_err(|error| failed("simulated", error.as_ref()))?;
-    String::from_utf8_lossy(&fault_free.lines).lines().for_each(|line| transcript.line(line));
-    let mut compare = |world: &str, output: &ScriptOutput| {
-        transcript.event(&Event::new(world).field("lines", format_args!("{:016x}", output.digest)));
-        expect(world, &String::from_utf8_lossy(&output.lines), &String::from_utf8_lossy(&fault_free.lines))
+    let named = |world: &str, output: Fallible<_>| {
+        output.map_err(|error| LaneError::failed(format!("{world}: {error}")))
     };
-    compare("simulated", &fault_free)?;
-    for world in 1..=faulty_worlds {
-        let output = perform_simulated(troubled(world), script);
-        compare("troubled", &output.map_err(|error| failed("troubled", error.as_ref()))?)?;
+    let fault_free = named("simulated", simulated(WorldConfig::new(1), script))?;
+    for line in &fault_free {
+        transcript.line(line);
     }
-    for &(name, on) in runtimes {
-        let output = perform_on_threads(on, &context.scratch().join(name), script);
-        compare(name, &output.map_err(|error| failed(name, error.as_ref()))?)?;
+    let mut compare = |world: &str, output| {
+        transcript.event(&Event::new(world).field("events", fault_free.len()));
+        expect(world, &named(world, output)?, &fault_free)
+    };
+    for seed in 1..=faulty_worlds {
+        let faults = NetworkFaults {
+            partitions_per_second: 1.0,
+            partition_strategies: vec![PartitionStrategy::Random],
+            clogs_per_second: 5.0,
+            closes_per_second: 3.0,
+            half_opens_per_second: 0.5,
+            ..NetworkFaults::default()
+        };
+        compare("troubled", simulated(WorldConfig::new(seed).network_faults(faults), script))?;
+    }
+    for (name, run) in runtimes {
+        let dir = context.scratch().join(name);
+        std::fs::create_dir_all(&dir)?;
+        compare(name, run(&dir, script))?;
     }
     Ok(())
 }
 
-/// Performs `script` with each node on its own thread and the client on this one.
-fn perform_on_threads(on: RuntimeName, dir: &Path, script: &Script) -> Result<ScriptOutput, Box<dyn Error>> {
-    thread::scope(|scope| {
-        let mut stage =
-            Threads { scope, on, dir: dir.to_owned(), addresses: addresses::free(NODES)?, nodes: Vec::new() };
-        for number in 1..=NODES as u64 {
-            let node = stage.spawn(number);
-            stage.nodes.push(Some(node));
+/// Returns the events that the client has processed. `switch` starts or kills the node with a number.
+async fn perform<P: Providers>(
+    world: P,
+    sites: Vec<Site>,
+    script: &[Phase],
+    mut switch: impl FnMut(usize, bool),
+) -> Fallible<Vec<String>> {
+    (0..NODES).for_each(|number| switch(number, true));
+    let mut shop = Shop::open(world, sites).await?;
+    shop.publish().await?;
+    for phase in script {
+        let victim = (shop.leader + phase.victim) % NODES;
+        switch(victim, false);
+        for _ in 0..phase.events {
+            shop.publish().await?;
         }
-        let output = runtime::perform(on, &dir.join("client"), &mut stage, script);
-        for number in 1..=NODES as u64 {
-            stage.kill(number)?;
+        shop.process().await?;
+        switch(victim, true);
+    }
+    (0..NODES).for_each(|number| switch(number, false));
+    Ok(shop.processed)
+}
+
+/// A killed node loses power, and all data that was not synced.
+fn simulated(config: WorldConfig, script: &[Phase]) -> Fallible<Vec<String>> {
+    let world = SimWorld::with_config(config);
+    let ip =
+        |number: usize| IpAddr::from(Ipv4Addr::from_bits(0x0a00_0001 + u32::try_from(number).unwrap_or(0)));
+    let site =
+        |number| Site { peers: SocketAddr::new(ip(number), 7), clients: SocketAddr::new(ip(number), 8) };
+    let sites: Vec<_> = (0..NODES).map(site).collect();
+    let nodes: Vec<_> =
+        (0..=NODES).map(|number| world.add_node(&format!("node {number}"), ip(number))).collect();
+    let (client, weak, invariants, mut is_down) =
+        (nodes[NODES], world.downgrade(), Invariants::default(), [false; NODES]);
+    let (providers, script, all) = (world.providers(client), script.to_vec(), sites.clone());
+    let switch = move |number: usize, is_up: bool| {
+        let (world, node) = (weak.upgrade().expect("the world runs this task"), nodes[number]);
+        if !is_up {
+            is_down[number] = true;
+            return world.kill(node, Down::Crash);
         }
-        output
-    })
-}
-
-/// Nodes on threads.
-struct Threads<'scope, 'env> {
-    scope: &'scope Scope<'scope, 'env>,
-    on: RuntimeName,
-    dir: PathBuf,
-    addresses: Vec<SocketAddr>,
-    nodes: Vec<Option<Running<'scope>>>,
-}
-
-struct Running<'scope> {
-    is_over: Arc<AtomicBool>,
-    thread: ScopedJoinHandle<'scope, Result<(), String>>,
-}
-
-impl<'scope> Threads<'scope, '_> {
-    fn spawn(&self, number: u64) -> Running<'scope> {
-        let dir = self.dir.join(format!("node-{number}"));
-        let (on, nodes, is_over) = (self.on, self.addresses.clone(), Arc::new(AtomicBool::new(false)));
-        let kill = Arc::clone(&is_over);
-        let thread = self.scope.spawn(move || {
-            let server = Server { id: number, nodes, settings: directed(), kill: Some(&kill) };
-            server.serve(on, &dir).map_err(|error| error.to_string())
-        });
-        Running { is_over, thread }
-    }
-}
-
-impl Stage for Threads<'_, '_> {
-    fn kill(&mut self, node: u64) -> Result<(), Box<dyn Error>> {
-        let running = self.nodes[usize::try_from(node - 1)?].take().ok_or("the node does not run")?;
-        running.is_over.store(true, Ordering::Relaxed);
-        Ok(running.thread.join().map_err(|_| "a node panicked")??)
-    }
-
-    fn start(&mut self, node: u64) -> Result<(), Box<dyn Error>> {
-        self.nodes[usize::try_from(node - 1)?] = Some(self.spawn(node));
-        Ok(())
-    }
-
-    fn addresses(&self) -> Vec<SocketAddr> {
-        self.addresses.clone()
-    }
-}
-
-/// If the script fails, the threads must still end.
-impl Drop for Threads<'_, '_> {
-    fn drop(&mut self) {
-        for running in self.nodes.iter().flatten() {
-            running.is_over.store(true, Ordering::Relaxed);
+        if is_down[number] {
+            world.boot(node);
         }
-    }
+        let serve = shop::serve(
+            world.providers(node),
+            number,
+            all.clone(),
+            Duration::from_millis(300),
+            invariants.clone(),
+        );
+        drop(world.spawn(Some(node), "node", async { panic!("a node has ended: {:?}", serve.await) }));
+    };
+    let mut director = world
+        .spawn(Some(client), "director", async move { perform(providers, sites, &script, switch).await });
+    world.block_on(&mut director).ok_or("the simulated world is deadlocked")??
 }
 
-const RUNTIMES: [(&str, RuntimeName); 2] = [("tokio", RuntimeName::Tokio), ("uring", RuntimeName::Uring)];
+/// The nodes are tasks of one thread, with real sockets and files. A killed one is dropped between two of its steps.
+async fn on_tasks<P: Providers>(world: P, script: &[Phase]) -> Fallible<Vec<String>> {
+    let addresses = addresses::free(2 * NODES)?;
+    let sites: Vec<_> = addresses.chunks(2).map(|pair| Site { peers: pair[0], clients: pair[1] }).collect();
+    let (invariants, mut tasks) = (Invariants::default(), [const { None }; NODES]);
+    let switch = |number: usize, is_up: bool| {
+        let (own, sites, invariants) = (world.clone(), sites.clone(), invariants.clone());
+        let node = async move {
+            // The tasks of the last start may still have the log or a port.
+            while shop::serve(own.clone(), number, sites.clone(), ELECTION_TIMEOUT, invariants.clone())
+                .await
+                .is_err()
+            {
+                own.time().sleep(ELECTION_TIMEOUT / 10).await;
+            }
+        };
+        let old = std::mem::replace(&mut tasks[number], is_up.then(|| world.task().spawn("node", node)));
+        old.as_ref().inspect(|task| JoinHandle::abort(*task));
+    };
+    perform(world.clone(), sites.clone(), script, switch).await
+}
+
+fn on_tokio(dir: &Path, script: &[Phase]) -> Fallible<Vec<String>> {
+    TokioRuntime::new()?.block_on(on_tasks(TokioProviders::new(dir, 1), script))
+}
+
+#[cfg(target_os = "linux")]
+fn on_uring(dir: &Path, script: &[Phase]) -> Fallible<Vec<String>> {
+    use samestep_uring_rt::{DriverChoice, Runtime};
+
+    let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+    let output = runtime.block_on(on_tasks(runtime.providers(dir, 1)?, script));
+    runtime.shutdown()?;
+    output
+}
+
+#[cfg(not(target_os = "linux"))]
+fn on_uring(_: &Path, _: &[Phase]) -> Fallible<Vec<String>> {
+    Err("uring-rt needs Linux".into())
+}
+
+const RUNTIMES: [(&str, Runtime); 2] = [("tokio", on_tokio), ("uring", on_uring)];
 const NODES: usize = 3;
+/// Each kill of a leader costs the lane this much real time.
+const ELECTION_TIMEOUT: Duration = Duration::from_millis(60);

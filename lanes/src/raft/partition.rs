@@ -95,7 +95,6 @@ fn snapshot_failover(
     transcript: &mut Transcript,
     runs: usize,
 ) -> Result<(), LaneError> {
-    let mut led_from_snapshot = 0;
     for number in 0..runs {
         let seed = context.seed().fork("install").fork(&number.to_string());
         let mut drive = Drive::new(Cluster::new(SETUP, seed)?, seed, 40, Plan::Nothing)?;
@@ -103,7 +102,6 @@ fn snapshot_failover(
         while drive.client.processed.len() < 3 {
             drive.step(&mut ignore)?;
         }
-        // Node 1 has the shortest election timeout, so it leads first, and again when it can.
         let away = 1;
         let before = drive.cluster.node(away).map_or(0, |node| node.snapshot_index());
         drive.cluster.kill(away, 300);
@@ -114,30 +112,36 @@ fn snapshot_failover(
             .cluster
             .ids()
             .into_iter()
-            .map(|id| drive.cluster.node(id).map_or(0, |node| node.snapshot_index()));
-        let gone = kept.max().unwrap_or(0);
+            .filter(|id| *id != away)
+            .filter_map(|id| drive.cluster.node(id).map(|node| node.metrics().first_index - 1));
+        let gone = kept.min().unwrap_or(0);
         // No log has the entries that the node lacks.
-        let lacks = drive.cluster.outbox(away).map_or(0, |outbox| outbox.applied().get());
+        let lacks = drive.cluster.node(away).map_or(0, |node| node.raft().raft.raft_log.last_index());
         expect("the log is gone", &(lacks < gone), &true)?;
         while drive.cluster.outbox(away).is_none_or(|outbox| outbox.applied().get() < gone) {
             drive.step(&mut ignore)?;
         }
         let installed = drive.cluster.node(away).map_or(0, |node| node.snapshot_index());
         expect("it took a snapshot", &(installed >= gone), &true)?;
-        if let Some(leader) = drive.cluster.leader().filter(|&leader| leader != away) {
-            drive.cluster.kill(leader, 200);
-        }
-        let leader = loop {
-            drive.step(&mut ignore)?;
-            if let Some(leader) = drive.cluster.leader() {
-                break leader;
+        // The other leader hands over to it, and then fails.
+        let mut old = away;
+        while drive.cluster.leader() != Some(away) && drive.cluster.tick < TICKS_MAX {
+            old = drive.cluster.leader().unwrap_or(old);
+            if let Some(node) = drive.cluster.node(old).filter(|node| node.is_leader()) {
+                node.raft().transfer_leader(away);
             }
-        };
-        led_from_snapshot += u64::from(leader == away);
+            drive.step(&mut ignore)?;
+        }
+        expect("it leads", &drive.cluster.leader(), &Some(away))?;
+        if old != away {
+            drive.cluster.kill(old, 200);
+        }
         drive.run(&mut ignore)?;
         let event = Event::new("install").field("before", before).field("installed", installed);
-        let event = event.field("leader", leader).field("ticks", drive.cluster.tick);
+        let event = event.field("old", old).field("ticks", drive.cluster.tick);
         transcript.event(&event.field("duplicates", drive.client.duplicates));
     }
-    expect("it led", &(led_from_snapshot > 0), &true)
+    Ok(())
 }
+
+const TICKS_MAX: u64 = 5000;

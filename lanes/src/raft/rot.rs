@@ -7,13 +7,12 @@ use std::path::{Path, PathBuf};
 use samestep_emission::{Change, ClientId, Fingerprint, OverflowPolicy, Target};
 use samestep_lanes_emission::{TOKEN, expect};
 use samestep_lanes_scenario::Scenario;
-use samestep_memory_providers::{MemoryDisk, MemoryStorageProvider, MemoryWorld};
+use samestep_memory_providers::{MemoryDisk, MemoryWorld};
 use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider};
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
-use samestep_replicated_outbox::node::{Node, NodeOptions};
-use samestep_wal::TailModel;
 
-use super::torn::{options, settle};
+use super::node::Node;
+use super::torn::settle;
 
 /// Flips one bit in every byte of a node's snapshot, and in some bytes of its log, while the node is down.
 /// `wal/bit-flips` flips every bit of a log.
@@ -32,19 +31,23 @@ pub(crate) const BIT_ROT: Scenario = Scenario {
 
 fn bit_rot(_: &LaneContext, transcript: &mut Transcript, stride: usize) -> Result<(), LaneError> {
     let world = MemoryWorld::new(1);
-    let mut node = world.block_on(|providers| Node::open(providers.storage().clone(), rotting()))?;
+    let mut node = Node::open(&world, 1, 1, EVENTS / 2)?;
     let mut states = BTreeMap::new();
     settle(&world, &mut node, &mut states)?;
     let (fingerprint, stall) = (Fingerprint::new(3), OverflowPolicy::Suspend);
-    node.propose(&Change::Subscribe { client: b"c", fingerprint, token: TOKEN, stall })?;
+    let _applied_below =
+        node.core.propose_change(&Change::Subscribe { client: b"c", fingerprint, token: TOKEN, stall })?;
     settle(&world, &mut node, &mut states)?;
     for number in 1..=EVENTS {
         let payload = format!("event {number}");
         let target = Target::Topic(fingerprint);
-        node.propose(&Change::Emit { target, origin: None, payload: payload.as_bytes() })?;
+        let _applied_below =
+            node.core.propose_change(&Change::Emit { target, origin: None, payload: payload.as_bytes() })?;
         settle(&world, &mut node, &mut states)?;
         if number == EVENTS / 2 {
-            world.block_on(|_| node.compact())?;
+            node.compact(&world)?;
+            // The first snapshot must not return after the power cut.
+            world.block_on(|providers| providers.storage().sync_dir("replica".as_ref()))?;
         }
     }
     let whole = pending(&node)?;
@@ -92,16 +95,16 @@ fn pending_after_corruption(
         let file = providers.storage().open(&path, OpenOptions::read_write()).await?;
         file.write_all_and_sync(vec![byte], at).await.0
     })?;
-    let opened = world.block_on(|providers| Node::open(providers.storage().clone(), rotting()));
+    let opened = Node::open(&world, 1, 1, EVENTS / 2);
     let Ok(mut node) = opened else { return Ok(None) };
     settle(&world, &mut node, &mut BTreeMap::new())?;
-    expect("it leads", &node.serves(), &true)?;
+    expect("it leads", &node.core.serves(), &true)?;
     Ok(Some(pending(&node)?))
 }
 
 /// The pending events.
-fn pending(node: &Node<MemoryStorageProvider>) -> Result<Vec<Vec<u8>>, LaneError> {
-    let outbox = node.outbox();
+fn pending(node: &Node) -> Result<Vec<Vec<u8>>, LaneError> {
+    let outbox = node.core.outbox();
     let Some(id) = outbox.find(&ClientId::new("c")?, Fingerprint::new(3)) else { return Ok(Vec::new()) };
     let subscription =
         outbox.subscription(id).ok_or_else(|| LaneError::failed("the subscription is missing"))?;
@@ -114,7 +117,7 @@ fn files(disk: &MemoryDisk) -> Result<Vec<(PathBuf, Vec<u8>)>, LaneError> {
     let world = MemoryWorld::with_disk(1, disk.after_power_cut());
     let found = world.block_on(|providers| async move {
         let (storage, mut found) = (providers.storage().clone(), Vec::new());
-        let mut dirs = vec![PathBuf::from("node")];
+        let mut dirs = vec![PathBuf::from("replica")];
         while let Some(dir) = dirs.pop() {
             for entry in storage.list(&dir).await? {
                 let path = dir.join(entry.name);
@@ -132,11 +135,6 @@ fn files(disk: &MemoryDisk) -> Result<Vec<(PathBuf, Vec<u8>)>, LaneError> {
         Ok::<_, io::Error>(found)
     });
     Ok(found?)
-}
-
-/// Options that make a snapshot only on request.
-fn rotting() -> NodeOptions {
-    NodeOptions { snapshot_entries: EVENTS / 2, ..options(TailModel::Evidence) }
 }
 
 const EVENTS: u64 = 8;

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use samestep_emission::{
-    Change, ClientId, Epoch, Fingerprint, Origin, OverflowPolicy, ProducerId, RelayOptions, Subscription,
-    Target, Tick,
+    Change, ClientId, Epoch, Fingerprint, Origin, OverflowPolicy, ProducerId, Subscription, Target, Tick,
 };
 use samestep_lanes_emission::{Client, TOKEN, deliver_due, expect};
 use samestep_lanes_scenario::Scenario;
-use samestep_memory_providers::{MemoryDisk, MemoryStorageProvider, MemoryWorld};
+use samestep_memory_providers::{MemoryDisk, MemoryWorld};
 use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider};
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
-use samestep_replicated_outbox::node::{Durability, Elections, Node, NodeOptions};
-use samestep_wal::{FileName, TailModel};
+use samestep_wal::FileName;
+
+use super::node::Node;
 
 /// Restarts one node from its disk, with the tail missing from each byte on.
 pub(crate) const TORN_TAIL_FULL: Scenario = Scenario {
@@ -30,49 +30,48 @@ pub(crate) const TORN_TAIL: Scenario = Scenario {
 };
 
 fn torn_tail(_: &LaneContext, transcript: &mut Transcript, step: u64) -> Result<(), LaneError> {
-    for tail in [TailModel::Sector, TailModel::Evidence] {
-        transcript.event(&Event::new("tail").field("model", format_args!("{tail:?}")));
-        cut_segment(tail, step, transcript)?;
-    }
-    Ok(())
-}
-
-fn cut_segment(tail: TailModel, step: u64, transcript: &mut Transcript) -> Result<(), LaneError> {
     let world = MemoryWorld::new(1);
-    let mut node = world.block_on(|providers| Node::open(providers.storage().clone(), options(tail)))?;
+    let mut node = Node::open(&world, 1, 1, 1000)?;
     let mut states = BTreeMap::new();
     let client_id = ClientId::new("c")?;
     let fingerprint = Fingerprint::new(3);
     settle(&world, &mut node, &mut states)?;
     let stall = OverflowPolicy::Suspend;
-    node.propose(&Change::Subscribe { client: b"c", fingerprint, token: TOKEN, stall })?;
+    let _applied_below =
+        node.core.propose_change(&Change::Subscribe { client: b"c", fingerprint, token: TOKEN, stall })?;
     settle(&world, &mut node, &mut states)?;
-    let id =
-        node.outbox().find(&client_id, fingerprint).ok_or_else(|| LaneError::failed("not subscribed"))?;
+    let id = node
+        .core
+        .outbox()
+        .find(&client_id, fingerprint)
+        .ok_or_else(|| LaneError::failed("not subscribed"))?;
     // The client got the first two events from another node.
     let mut client = Client::new(id, "c")?.claiming(1, 2);
     for number in 1..=5 {
         let origin = Some(Origin { producer: ProducerId::new(1), number });
         let payload = format!("event {number}");
-        node.propose(&Change::Emit {
+        let _applied_below = node.core.propose_change(&Change::Emit {
             target: Target::Subscription(id),
             origin,
             payload: payload.as_bytes(),
         })?;
         settle(&world, &mut node, &mut states)?;
         if number == 3 {
-            node.propose(&Change::Acknowledge { subscription: id, through: samestep_emission::Seq::new(2) })?;
+            let _applied_below = node.core.propose_change(&Change::Acknowledge {
+                subscription: id,
+                through: samestep_emission::Seq::new(2),
+            })?;
             settle(&world, &mut node, &mut states)?;
         }
     }
-    if let Some((relay, outbox)) = node.relay() {
+    if let Some((relay, outbox)) = node.core.relay() {
         client.connect(relay, outbox, Tick::new(0))?;
         deliver_due(relay, outbox, Tick::new(0), |delivery| {
             client.receive(delivery);
         })?;
     }
     expect("processed", &client.processed.len(), &3)?;
-    let last_epoch = node.outbox().leader_epoch().epoch;
+    let last_epoch = node.core.outbox().leader_epoch().epoch;
     drop(node);
     let disk = world.disk().after_power_cut();
     let (path, bytes) = last_segment(&disk)?;
@@ -83,7 +82,7 @@ fn cut_segment(tail: TailModel, step: u64, transcript: &mut Transcript) -> Resul
         if cut < written && bytes[usize::try_from(cut)?] == 0 {
             continue;
         }
-        let outcome = restart((&disk, tail), &path, cut, &states, &client, last_epoch)?;
+        let outcome = restart(&disk, &path, cut, &states, &client, last_epoch)?;
         if cut == written {
             expect(
                 "nothing is cut",
@@ -107,7 +106,7 @@ enum Outcome {
 
 /// Starts a node from a copy of `disk` whose last segment is zero from `cut` on.
 fn restart(
-    (disk, tail): (&MemoryDisk, TailModel),
+    disk: &MemoryDisk,
     path: &Path,
     cut: u64,
     states: &BTreeMap<u64, Vec<u8>>,
@@ -123,36 +122,36 @@ fn restart(
         let (written, _) = file.write_all_and_sync(zeros, cut).await;
         written
     })?;
-    let Ok(mut node) = world.block_on(|providers| Node::open(providers.storage().clone(), options(tail)))
-    else {
+    let Ok(mut node) = Node::open(&world, 1, 1, 1000) else {
         return Ok(Outcome::Refused);
     };
     // Committed entries are applied at once, the others after the election. Each state on the way must be an earlier
     // one.
     let mut applied = 0;
     for _ in 0..40 {
-        node.tick();
-        while world.block_on(|_| node.persist())?.is_some() {}
-        while let Some((index, _)) = node.apply_next()? {
-            if node.outbox().leader_epoch().epoch > last_epoch {
+        node.core.handle_tick();
+        node.persist(&world)?;
+        while node.core.apply_next()? {
+            let index = node.core.outbox().applied();
+            if node.core.outbox().leader_epoch().epoch > last_epoch {
                 break;
             }
             if let Some(state) = states.get(&index.get()) {
                 // The election adds an entry of Raft, and then the new epoch.
-                if node.outbox().snapshot() == *state {
+                if node.core.outbox().snapshot() == *state {
                     applied = index.get();
                 }
             }
         }
-        if node.serves() {
+        if node.core.serves() {
             break;
         }
     }
-    expect("it leads", &node.serves(), &true)?;
+    expect("it leads", &node.core.serves(), &true)?;
     // The client must get the right answer for every state, so that no event is confused with another.
-    let answer = node.outbox().reconnect(&client.receiver.request());
+    let answer = node.core.outbox().reconnect(&client.receiver.request());
     let emitted =
-        node.outbox().subscription(client.receiver.request().subscription).map(Subscription::emitted);
+        node.core.outbox().subscription(client.receiver.request().subscription).map(Subscription::emitted);
     let is_right = match emitted {
         None => answer == samestep_emission::Answer::NotFound,
         Some(emitted) if emitted < client.receiver.position().seq => {
@@ -167,32 +166,17 @@ fn restart(
 /// Runs ticks until nothing changes, and stores the state after each entry.
 pub(super) fn settle(
     world: &MemoryWorld,
-    node: &mut Node<MemoryStorageProvider>,
+    node: &mut Node,
     states: &mut BTreeMap<u64, Vec<u8>>,
 ) -> Result<(), LaneError> {
-    for _ in 0..30 {
-        node.tick();
-        while world.block_on(|_| node.persist())?.is_some() {}
-        while let Some((index, _)) = node.apply_next()? {
-            states.insert(index.get(), node.outbox().snapshot());
+    for _ in 0..3 {
+        node.core.handle_tick();
+        node.persist(world)?;
+        while node.core.apply_next()? {
+            states.insert(node.core.outbox().applied().get(), node.core.outbox().snapshot());
         }
     }
     Ok(())
-}
-
-/// A single node that makes no snapshots.
-pub(super) fn options(tail: TailModel) -> NodeOptions {
-    let relay = RelayOptions::default();
-    NodeOptions {
-        id: 1,
-        voters: vec![1],
-        snapshot_entries: 1000,
-        elections: Elections::ByTime,
-        checks_quorum: true,
-        tail,
-        relay,
-        durability: Durability::Synced,
-    }
 }
 
 /// The newest segment of the node's log, and its bytes.
@@ -201,13 +185,10 @@ fn last_segment(disk: &MemoryDisk) -> Result<(PathBuf, Vec<u8>), LaneError> {
     let found = world.block_on(|providers| async move {
         let storage = providers.storage().clone();
         let mut newest = None;
-        for dir in storage.list(Path::new("node")).await? {
-            let dir = Path::new("node").join(dir.name);
-            for file in storage.list(&dir).await? {
-                let name = FileName::parse(&file.name.to_string_lossy());
-                if let Some(name @ FileName::Segment(_)) = name {
-                    newest = newest.max(Some((name, dir.join(file.name))));
-                }
+        let dir = Path::new("replica/log");
+        for file in storage.list(dir).await? {
+            if let Some(name @ FileName::Segment(_)) = FileName::parse(&file.name.to_string_lossy()) {
+                newest = newest.max(Some((name, dir.join(file.name))));
             }
         }
         let Some((_, path)) = newest else { return Ok(None) };

@@ -124,17 +124,15 @@ pub(super) const ROWS: &[Row] = &[
         is_quick: true,
         commands: &[
             "cargo clippy --quiet --workspace --all-features --all-targets -- -D warnings",
-            "cargo clippy --quiet --workspace --all-features --test check --test sanitized --test searches --test vm -- -D warnings",
+            "cargo clippy --quiet --workspace --all-features --test check --test sanitized --test vm -- -D warnings",
         ],
         ..ROOT_LINT
     },
     Row {
         name: "clippy-no-features",
         // As users build the crates: without the tests and the lanes, which turn on more features.
-        commands: &[
-            "cargo clippy --quiet --workspace --exclude samestep-lanes* --exclude samestep-replicated-outbox \
-            --no-default-features -- -D warnings",
-        ],
+        commands: &["cargo clippy --quiet --workspace --exclude samestep-lanes* --exclude samestep-replica \
+            --no-default-features -- -D warnings"],
         only_in: Some(Mode::Default),
         ..ROOT_LINT
     },
@@ -151,7 +149,7 @@ pub(super) const ROWS: &[Row] = &[
         is_quick: true,
         commands: &[
             ".ci/cross-check x86_64-pc-windows-msvc --workspace --all-features --exclude samestep-lane* \
-            --exclude samestep-lmdb-* --exclude samestep-*outbox --exclude samestep-test-support \
+            --exclude samestep-lmdb-* --exclude samestep-outbox --exclude samestep-replica --exclude samestep-test-support \
             --exclude samestep-tokio-providers --exclude samestep-wal --exclude samestep-xtask",
         ],
         needs: &[WINDOWS_STD],
@@ -187,12 +185,6 @@ pub(super) const ROWS: &[Row] = &[
             with_features!("cargo test --workspace --test check"),
         ],
         packages: |package| package.is_in(&["crates/lane-runner"]),
-        ..ROOT
-    },
-    Row {
-        name: "raft-searches",
-        commands: &[with_features!("cargo test --workspace --test searches")],
-        packages: |package| package.is_in(&["lanes/replicated-outbox"]),
         ..ROOT
     },
     Row {
@@ -297,8 +289,8 @@ pub(super) const ROWS: &[Row] = &[
         name: "outer-clippy",
         commands: &[
             "cargo clippy --quiet -p samestep-axum-* -p samestep-cli -p samestep-compose -p samestep-durable-kv \
-            -p samestep-https-files -p samestep-job-runner -p samestep-models -p samestep-quickstart -p searches \
-            --all-features --all-targets -- -D warnings",
+            -p samestep-https-files -p samestep-job-runner -p samestep-models -p samestep-quickstart \
+            -p samestep-replicated-kv -p searches --all-features --all-targets -- -D warnings",
         ],
         packages: |package| package.is_in(&["cli", "examples", "programs/models", "programs/searches"]),
         only_in: Some(Mode::Default),

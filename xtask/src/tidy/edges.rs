@@ -44,10 +44,8 @@ fn forbids(from: Layer<'_>, edge: &Edge) -> Option<&'static str> {
     };
     match (from, to) {
         (Layer::Xtask, _) => Some("xtask must not depend on other crates; run them as programs"),
-        (Layer::Lanes, Layer::Lanes | Layer::Fixture) | (Layer::Lanes | Layer::Fixture, Layer::Crate(_)) => {
-            None
-        }
-        (_, Layer::Xtask | Layer::Lanes | Layer::Fixture) => {
+        (Layer::Lanes, Layer::Lanes | Layer::Crate(_)) => None,
+        (_, Layer::Xtask | Layer::Lanes) => {
             Some("no crate may depend on lanes or xtask; move the code into a crate")
         }
         (Layer::Crate(from), Layer::Crate(to)) => forbids_crate(from, to, edge.is_dev),
@@ -68,7 +66,7 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
         // The adapters are tested on real sockets with the libraries that use them.
         ("provider-adapters", "tokio-providers") if is_dev => None,
         (from, to) if ASSEMBLED.contains(&(from, to)) => None,
-        (_, "cli" | "compose" | "outbox" | "workloads") => {
+        (_, "cli" | "compose" | "outbox" | "replica" | "workloads") => {
             Some("that crate assembles focused crates, so none of them may depend on it")
         }
         // `interpose` defines functions of the C library, which a program can do only once.
@@ -90,9 +88,7 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
 enum Layer<'a> {
     /// `crates/<name>`, `cli` or `cli/compose`.
     Crate(&'a str),
-    /// `lanes/replicated-outbox`: a service that lanes test, which may use every crate.
-    Fixture,
-    /// `lanes` and the other packages in it, which may use every crate, the fixture and each other.
+    /// `lanes` and the other packages in it, which may use every crate and each other.
     Lanes,
     Xtask,
 }
@@ -102,7 +98,6 @@ impl<'a> Layer<'a> {
         let parts: Vec<&str> = dir.iter().filter_map(|part| part.to_str()).collect();
         match parts[..] {
             ["crates", name] | [name @ "cli"] | ["cli", name @ "compose"] => Some(Self::Crate(name)),
-            ["lanes", "replicated-outbox"] => Some(Self::Fixture),
             ["lanes"] | ["lanes", _] => Some(Self::Lanes),
             ["xtask"] => Some(Self::Xtask),
             _ => None,
@@ -124,6 +119,9 @@ const ASSEMBLED: &[(&str, &str)] = &[
     ("compose", "workloads"),
     ("outbox", "emission"),
     ("outbox", "wal"),
+    ("replica", "emission"),
+    ("replica", "local-sync"),
+    ("replica", "wal"),
     ("workloads", "guest"),
     ("workloads", "oracle"),
     ("workloads", "sim"),

@@ -28,7 +28,7 @@ fn each_wrong_byte_of_the_framing_is_refused() {
             changed[position] = byte;
             let outcome = parse(&mut &changed[..]);
             // A digit can make another valid request, or the start of one. Another first byte can make a line of words.
-            let is_line = position == 0 && matches!(outcome, Ok(Request::Answered(_)));
+            let is_line = position == 0 && matches!(outcome, Ok(Request::Answered(_) | Request::Other(_)));
             assert!(
                 byte.is_ascii_digit() || is_line || matches!(outcome, Err(NoRequest::Refused(_))),
                 "{changed:?}"
@@ -50,7 +50,7 @@ fn a_request_beyond_a_limit_is_refused_before_it_has_arrived() {
 fn other_commands_get_an_error() {
     for words in [&[][..], &["GET"], &["SET", "key", "value", "NX"], &["FLUSHALL"]] {
         let outcome = parse(&mut &request(words)[..]);
-        assert!(matches!(outcome, Ok(Request::Answered(reply)) if reply.starts_with("-ERR")), "{words:?}");
+        assert!(matches!(outcome, Ok(Request::Other(_))), "{words:?}");
     }
 }
 

@@ -1,0 +1,163 @@
+//! A node's directory: its identity, its log and its snapshots. docs/replica-format.md has their bytes.
+
+pub(crate) mod blocks;
+mod snapshot;
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use samestep_provider_traits::{NewEntry, SeededRandom, StorageProvider};
+use samestep_wal::{Index, LocalWal, LogId, StateRecord};
+use serde::{Deserialize, Serialize};
+
+use crate::consensus::state::{Header, State};
+use crate::consensus::{Core, LOG, Store};
+use crate::entropy;
+use crate::error::Error;
+use crate::machine::Machine;
+use crate::options::Options;
+use crate::records::encode;
+
+/// The files of one node.
+#[derive(Clone, Debug)]
+pub struct Directory<S> {
+    storage: S,
+    path: PathBuf,
+}
+
+/// The owner of a directory. It is a state record of the log, so it cannot outlive the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Identity {
+    pub(crate) id: u64,
+    pub(crate) directory: u128,
+    /// The directory of the founder with the lowest id. `None` until the node has met its cluster.
+    pub(crate) cluster: Option<u128>,
+}
+
+impl<S: StorageProvider> Directory<S> {
+    /// Opens or creates the node of `options`, and restores its newest snapshot.
+    ///
+    /// # Errors
+    ///
+    /// See [`Error`].
+    pub async fn open<M: Machine>(
+        world: &impl samestep_provider_traits::Providers<Storage = S>,
+        options: &Options,
+    ) -> Result<(Self, Core<M, S>), Error> {
+        options.validate()?;
+        let this = Self { storage: world.storage().clone(), path: options.dir.clone() };
+        let random = entropy::stream(world, &options.id.to_string());
+        this.create().await.map_err(|error| Error::storage(&this.path, error))?;
+        let path = this.path.join(LOG);
+        let segment_bytes = (options.snapshot_bytes / 4).clamp(16 << 10, 64 << 20).next_multiple_of(4096);
+        let log_id = LogId::new(entropy::unique(&random).to_le_bytes());
+        let log_options = samestep_wal::Options::default().new_log_id(log_id).segment_bytes(segment_bytes);
+        let opened = Box::pin(LocalWal::open(this.storage.clone(), world.task(), &path, log_options)).await;
+        let (log, _) = opened.map_err(|error| Error::storage(&path, error))?;
+        let newest = this.clean_up().await?;
+        this.claim(&log, options.id, newest.is_some(), &random).await?;
+        let (header, state, bytes) = match newest {
+            Some(index) => this.load(index).await?,
+            None => (Header::default(), State::default(), 0),
+        };
+        let store = Box::pin(Store::open(log, header.to_snapshot())).await;
+        let core = store.and_then(|store| Core::new(options, store, (state, bytes), random));
+        Ok((this, core.map_err(|error| Error::log(path, error))?))
+    }
+
+    /// Removes the snapshots before `index`.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Storage`].
+    pub async fn remove_snapshots_before(&self, index: u64) -> Result<(), Error> {
+        for old in self.snapshots().await?.into_iter().filter(|old| *old < index) {
+            self.remove(&self.snapshot_path(old)).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn identity(&self, log: &LocalWal<S>) -> Result<Option<Identity>, Error> {
+        let Some(record) = log.state(IDENTITY) else { return Ok(None) };
+        let identity = postcard::from_bytes(&record.payload).ok().filter(|_| record.aux == VERSION);
+        identity.map(Some).ok_or_else(|| Error::storage(&self.path, LATER_RELEASE))
+    }
+
+    pub(crate) async fn store_identity(&self, log: &LocalWal<S>, identity: Identity) -> Result<(), Error> {
+        let record = StateRecord { index: Index::new(0), aux: VERSION, payload: encode(&identity) };
+        log.put_state(IDENTITY, record).await.map_err(|error| Error::storage(self.path.join(LOG), error))
+    }
+
+    /// Checks that the directory belongs to node `id`, or gives a new one its identity.
+    async fn claim(
+        &self,
+        log: &LocalWal<S>,
+        id: u64,
+        has_snapshot: bool,
+        random: &SeededRandom,
+    ) -> Result<(), Error> {
+        match self.identity(log)? {
+            Some(identity) if identity.id == id => Ok(()),
+            Some(Identity { id: owner, .. }) => Err(Error::Options(format!(
+                "the directory {} belongs to node {owner}: give node {id} a directory of its own",
+                self.path.display()
+            ))),
+            None if has_snapshot => Err(Error::LostDirectory { id }),
+            None => {
+                self.store_identity(log, Identity { id, directory: entropy::unique(random), cluster: None })
+                    .await
+            }
+        }
+    }
+
+    async fn create(&self) -> io::Result<()> {
+        if let Some(parent) = self.path.parent() {
+            self.storage.create_dir_all(parent).await?;
+            match self.storage.create_entry(&self.path, NewEntry::Directory { mode: 0o700 }).await {
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+                created => created?,
+            }
+        }
+        // After a kill, the name of the newest snapshot may not be durable either.
+        for directory in self.path.ancestors() {
+            self.storage.sync_dir(directory).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the files that a crash has left, and returns the index of the newest snapshot.
+    async fn clean_up(&self) -> Result<Option<u64>, Error> {
+        for name in [blocks::MADE, blocks::RECEIVED] {
+            self.remove(&self.path.join(name)).await?;
+        }
+        let newest = self.snapshots().await?.into_iter().max();
+        self.remove_snapshots_before(newest.unwrap_or(0)).await?;
+        Ok(newest)
+    }
+
+    async fn snapshots(&self) -> Result<Vec<u64>, Error> {
+        let entries =
+            self.storage.list(&self.path).await.map_err(|error| Error::storage(&self.path, error))?;
+        Ok(entries
+            .iter()
+            .filter_map(|entry| entry.name.to_str()?.strip_prefix(SNAPSHOT)?.parse().ok())
+            .collect())
+    }
+
+    async fn remove(&self, path: &Path) -> Result<(), Error> {
+        match self.storage.remove(path).await {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::storage(path, error)),
+            _ => Ok(()),
+        }
+    }
+
+    fn snapshot_path(&self, index: u64) -> PathBuf {
+        self.path.join(format!("{SNAPSHOT}{index:020}"))
+    }
+}
+
+const SNAPSHOT: &str = "snapshot-";
+/// The state slot of the identity. Its `aux` field has the version of the directory's format.
+const IDENTITY: u16 = 2;
+const VERSION: u64 = 1;
+const LATER_RELEASE: &str = "a later release of samestep-replica has written it: upgrade this node";

@@ -1,0 +1,4 @@
+//! Connections between nodes, and from watchers. docs/replica-format.md has the protocol.
+
+pub(crate) mod channel;
+pub(crate) mod protocol;

@@ -1,0 +1,133 @@
+//! A machine that lists its commands, and nodes that share one world.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use samestep_memory_providers::{MemoryProviders, MemoryWorld};
+use samestep_provider_traits::{Providers, StorageProvider, TimeProvider};
+use samestep_replica::sans_io::Invariants;
+use samestep_replica::{CallError, Error, Events, Machine, Options, Replica};
+
+pub(crate) type Node = Replica<List, MemoryProviders>;
+
+/// Each command is an event of the topic `all`, and of the topic with its first byte.
+#[derive(Default)]
+pub(crate) struct List(pub(crate) Vec<Rc<[u8]>>);
+
+impl Machine for List {
+    type Reply = usize;
+
+    fn apply(&mut self, command: &[u8], events: &mut Events) -> usize {
+        assert!(command != b"panic", "the test has asked for this panic");
+        events.emit("all", command);
+        events.emit(&command[..1], command);
+        self.0.push(command.into());
+        self.0.len()
+    }
+
+    fn snapshot(&self) -> Box<dyn Iterator<Item = Vec<u8>>> {
+        Box::new(self.0.clone().into_iter().map(|command| command.to_vec()))
+    }
+
+    fn restore(&mut self, part: &[u8]) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        self.0.push(part.into());
+        Ok(())
+    }
+}
+
+pub(crate) struct Cluster {
+    pub(crate) world: MemoryProviders,
+    pub(crate) nodes: BTreeMap<u64, Node>,
+    founders: u64,
+    configure: fn(Options) -> Options,
+    invariants: Invariants,
+}
+
+/// Runs `test` on a new cluster, which has a leader.
+pub(crate) fn run(founders: u64, configure: fn(Options) -> Options, test: impl AsyncFnOnce(&mut Cluster)) {
+    MemoryWorld::new(1).block_on(async |world| {
+        let mut cluster = Cluster::new(world.clone(), founders, configure);
+        for id in 1..=founders {
+            cluster.start(id).await;
+        }
+        cluster.leader().await;
+        world.time().timeout(Duration::from_secs(900), test(&mut cluster)).await.expect("the test must end");
+    });
+}
+
+impl Cluster {
+    pub(crate) fn new(world: MemoryProviders, founders: u64, configure: fn(Options) -> Options) -> Self {
+        Self { world, nodes: BTreeMap::new(), founders, configure, invariants: Invariants::default() }
+    }
+
+    pub(crate) fn options(&self, id: u64) -> Options {
+        let founders = (1..=self.founders).filter(|_| id <= self.founders).map(|id| (id, address(id)));
+        (self.configure)(Options::new(id, address(id), SECRET).founders(founders).dir(format!("node-{id}")))
+    }
+
+    pub(crate) async fn open(&self, options: Options) -> Result<Node, Error> {
+        Replica::open(self.world.clone(), options).await
+    }
+
+    pub(crate) async fn start(&mut self, id: u64) -> Node {
+        let node = Replica::open_checked(self.world.clone(), self.options(id), self.invariants.clone())
+            .await
+            .unwrap();
+        self.nodes.insert(id, node.clone());
+        node
+    }
+
+    /// The test must have no other handle of the node.
+    pub(crate) async fn kill(&mut self, id: u64) {
+        self.nodes.remove(&id);
+        self.sleep(1).await;
+    }
+
+    /// Waits for a leader whose majority answers.
+    pub(crate) async fn leader(&self) -> u64 {
+        for _ in 0..1000 {
+            for (id, node) in &self.nodes {
+                if node.metrics().leader == Some(*id) && node.read(|_| ()).await.is_ok() {
+                    return *id;
+                }
+            }
+            self.sleep(10).await;
+        }
+        panic!("no node leads")
+    }
+
+    pub(crate) async fn follower(&self) -> u64 {
+        let leader = self.leader().await;
+        *self.nodes.keys().find(|id| **id != leader).unwrap()
+    }
+
+    pub(crate) async fn propose(&self, command: impl AsRef<[u8]>) -> usize {
+        self.nodes[&self.leader().await].propose(command).await.unwrap()
+    }
+
+    /// The number of commands that node `id` has, once it can read.
+    pub(crate) async fn len(&self, id: u64) -> usize {
+        loop {
+            match self.nodes[&id].read(|list| list.0.len()).await {
+                Err(CallError::Refused { .. }) => self.sleep(10).await,
+                len => return len.unwrap(),
+            }
+        }
+    }
+
+    pub(crate) async fn sleep(&self, millis: u64) {
+        self.world.time().sleep(Duration::from_millis(millis)).await;
+    }
+
+    pub(crate) async fn erase(&self, id: u64) {
+        let (from, to) = (format!("node-{id}"), format!("erased-{id}"));
+        self.world.storage().rename(from.as_ref(), to.as_ref()).await.unwrap();
+    }
+}
+
+pub(crate) fn address(id: u64) -> String {
+    format!("127.0.0.1:{}", 7000 + id)
+}
+
+pub(crate) const SECRET: &str = "the secret of these tests";

@@ -1,0 +1,32 @@
+//! The directory and the token of version 0.2.0, which every later release must open.
+
+use std::path::Path;
+
+use samestep_memory_providers::MemoryWorld;
+use samestep_provider_traits::{Providers, StorageProvider};
+use samestep_replica::{CallError, Watch};
+
+use crate::cluster::{Cluster, SECRET, address};
+
+#[test]
+fn a_directory_of_version_1_opens() {
+    MemoryWorld::new(1).block_on(async |world| {
+        let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v1");
+        for dir in ["node-1", "node-1/log"] {
+            for file in std::fs::read_dir(golden.join(dir)).unwrap().map(Result::unwrap).filter(|file| file.path().is_file()) {
+                let contents = std::fs::read(file.path()).unwrap();
+                world.storage().preload(&Path::new(dir).join(file.file_name()), Some(contents), 0o600).await.unwrap();
+            }
+        }
+        let mut cluster = Cluster::new(world.clone(), 1, std::convert::identity);
+        let node = cluster.start(1).await;
+        assert_eq!(cluster.propose("e").await, 5);
+        assert_eq!(node.read(|list| list.0.concat()).await.unwrap(), b"abcde");
+        assert!(matches!(node.add_member(2, &address(2)).await, Err(CallError::Invalid(text)) if text.contains("removed")));
+        let token = std::fs::read_to_string(golden.join("token.txt")).unwrap();
+        let mut watch = Watch::resume(world, [address(1)], SECRET, "all", &token).unwrap();
+        for event in ["b", "c", "d", "e"] {
+            assert_eq!(watch.next().await.unwrap(), event.as_bytes());
+        }
+    });
+}

@@ -1,0 +1,9 @@
+//! Clusters in memory, on a simulated clock. examples/replicated-kv has the searches under faults.
+#![expect(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
+
+mod calls;
+mod cluster;
+mod golden;
+mod members;
+mod snapshots;
+mod watches;

@@ -1,0 +1,165 @@
+//! The nodes on sim. The ready workload checks that reads and writes are linearizable, and that a watch gets each write.
+//! Meanwhile, an operator replaces a member, and the nodes check the invariants of Raft.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+use samestep_provider_traits::{NetworkProvider, RandomProvider, TcpStream, TimeProvider};
+use samestep_replica::sans_io::Invariants;
+use samestep_replica::{Error, Options, Replica, Watch, WatchError};
+use samestep_replicated_kv::machine::{ALL_KEYS, decode};
+use samestep_replicated_kv::server;
+use samestep_sim::{
+    Chaos, Check, FaultFamily, SimContext, SimProviders, SimTcpStream, Test, assert_sometimes,
+};
+use samestep_workloads::oracle::{Answer, RegisterOperation, RegisterOutcome, Registers};
+use samestep_workloads::{AsyncClient, Fallible, Watcher, Workload};
+
+use crate::request;
+
+#[test]
+fn the_store_survives_a_datacenter() {
+    search(Chaos::datacenter());
+}
+
+#[test]
+fn the_store_survives_bad_disks() {
+    // A latent error loses durable sectors, after which an operator must replace the node.
+    search(Chaos::datacenter().with_bad_disks().without(FaultFamily::LatentError));
+}
+
+fn search(chaos: Chaos) {
+    let chaos = chaos.for_secs(FAULT_SECS);
+    let report = Check::new().without_regressions().report(|test| define(test, chaos.clone()));
+    println!("{}", report.text());
+    assert!(report.is_ok());
+    let assertions = report.assertions();
+    assert!(assertions.len() == 5 && assertions.values().all(|stats| stats.successes > 0), "{assertions:?}");
+}
+
+fn define(test: &mut Test, chaos: Chaos) {
+    let invariants = Invariants::default();
+    let shared = invariants.clone();
+    test.node("kv", 4, move |node| server(node, shared.clone())).restarts(Duration::from_millis(500));
+    Workload::new(Registers::new()).watchers::<Changes>(1).on_servers_async::<Connection>(test, "kv");
+    test.client("operator", operator);
+    test.at_end("the search reaches each feature", move |_| {
+        assert_sometimes!(invariants.leaders() > 2, "the leader changes twice");
+        assert_sometimes!(invariants.installed() > 1, "a founder gets a snapshot");
+        true
+    });
+    test.chaos(chaos);
+}
+
+/// Three founders, and a node that waits for the operator. A short log makes snapshots frequent.
+async fn server(node: SimContext, invariants: Invariants) -> Fallible {
+    let (world, id) = (node.providers(), node.number() as u64 + 1);
+    let founders = (0..3).filter(|_| id <= 3).map(|number| (number + 1, format!("kv-{number}:16379")));
+    let options = Options::new(id, "0.0.0.0:16379", SECRET).founders(founders).snapshot_bytes(2000);
+    let replica = Replica::open_checked(world.clone(), options, invariants).await?;
+    let listener = node.network().bind_to("0.0.0.0:6379").await?;
+    match select(pin!(server::accept(&world, &replica, listener)), pin!(replica.stopped())).await {
+        // The workload needs an answer of each server, which may be a refusal.
+        Either::Right((Error::Removed { .. }, accept)) => {
+            assert_sometimes!(true, "a node learns of its removal");
+            accept.await;
+            Ok(())
+        }
+        _ => Err(replica.stopped().await.into()),
+    }
+}
+
+/// Adds the fourth node and removes a founder, in either order.
+async fn operator(node: SimContext) -> Fallible {
+    let founder = node.random().random_range(1..4_u64).to_string();
+    let mut changes = [vec!["MEMBER", "ADD", "4", "kv-3:6379"], vec!["MEMBER", "REMOVE", &founder]];
+    node.random().shuffle(&mut changes);
+    for change in changes {
+        node.sleep(node.random().random_range(Duration::ZERO..Duration::from_secs(FAULT_SECS / 2))).await;
+        for number in (0..4).cycle() {
+            let call =
+                async { Connection::open(&node, &format!("kv-{number}")).await?.exchange(&change).await };
+            if matches!(node.time().timeout(Duration::from_secs(2), call).await, Ok(Ok(reply)) if reply == "+OK")
+            {
+                break;
+            }
+            node.sleep(Duration::from_millis(50)).await;
+        }
+        assert_sometimes!(
+            node.time().now().as_secs() < FAULT_SECS,
+            "the membership changes while faults act"
+        );
+    }
+    Ok(())
+}
+
+struct Connection(SimTcpStream);
+
+impl Connection {
+    /// Returns the last line of the reply.
+    async fn exchange(&self, words: &[&str]) -> Fallible<String> {
+        self.0.write_all(request(words)).await.0?;
+        let mut reply = String::new();
+        while !reply.ends_with('\n')
+            || reply.starts_with('$') && reply != "$-1\r\n" && reply.lines().count() < 2
+        {
+            let (count, bytes) = self.0.read(Vec::with_capacity(256)).await;
+            if count? == 0 {
+                return Err("the server has closed the connection".into());
+            }
+            reply.push_str(&String::from_utf8(bytes)?);
+        }
+        Ok(reply.lines().last().unwrap_or_default().to_owned())
+    }
+}
+
+impl AsyncClient<Registers> for Connection {
+    async fn open(node: &SimContext, name: &str) -> Fallible<Self> {
+        Ok(Self(node.network().connect_to(&format!("{name}:6379")).await?))
+    }
+
+    async fn call(
+        &mut self,
+        (key, operation): (u64, RegisterOperation<u64>),
+    ) -> Fallible<Answer<RegisterOutcome<u64>>> {
+        let reply = match operation {
+            RegisterOperation::Read => self.exchange(&["GET", &key.to_string()]).await?,
+            RegisterOperation::Write(Some(value)) => {
+                self.exchange(&["SET", &key.to_string(), &value.to_string()]).await?
+            }
+            _ => return Ok(Answer::Refused),
+        };
+        Ok(match reply.split(' ').next().unwrap_or_default() {
+            "+OK" => Answer::Done(RegisterOutcome::Done),
+            "$-1" => Answer::Done(RegisterOutcome::Value(None)),
+            "-MOVED" | "-TRYAGAIN" => Answer::Refused,
+            "-UNKNOWN" => Answer::Unknown,
+            value => Answer::Done(RegisterOutcome::Value(Some(value.parse()?))),
+        })
+    }
+}
+
+struct Changes(Watch<SimProviders>);
+
+impl Watcher for Changes {
+    async fn open(node: &SimContext, servers: &[&str]) -> Fallible<Self> {
+        let addresses = servers.iter().map(|server| format!("{server}:16379"));
+        Ok(Self(Watch::start(node.providers(), addresses, SECRET, ALL_KEYS).await?))
+    }
+
+    async fn next(&mut self) -> Fallible<u64> {
+        loop {
+            let change = match self.0.next().await {
+                Err(WatchError::NoLeader { .. }) => continue,
+                change => change?,
+            };
+            assert_sometimes!(true, "the watch gets a write");
+            let Some((_, Some(value))) = decode(&change) else { return Err("the event sets no key".into()) };
+            return Ok(str::from_utf8(value)?.parse()?);
+        }
+    }
+}
+
+const SECRET: &str = "the secret of this test";
+const FAULT_SECS: u64 = 20;
