@@ -3,10 +3,10 @@
 use std::ptr;
 use std::sync::OnceLock;
 
-use crate::functions::{self, NewThread};
+use crate::functions::{self, NewThread, SystemCallHook};
 
-/// Functions that answer a program's calls to the C library: reads of a clock, requests for random bytes, and the
-/// creation of threads.
+/// Functions that answer a program's calls to the C library: reads of a clock, requests for random bytes, the
+/// creation of threads, and calls of `syscall`.
 ///
 /// If no hook answers a call, the C library's own function does.
 ///
@@ -20,12 +20,13 @@ pub struct Hooks {
     clock: Option<fn(i32) -> Option<i64>>,
     random: Option<fn(&mut [u8]) -> bool>,
     thread: Option<fn(&NewThread) -> Option<i32>>,
+    system_call: Option<SystemCallHook>,
 }
 
 impl Hooks {
     /// Creates a table without hooks.
     pub const fn new() -> Self {
-        Self { clock: None, random: None, thread: None }
+        Self { clock: None, random: None, thread: None, system_call: None }
     }
 
     /// Sets the hook that answers reads of a clock. `read` gets the clock's number, such as [`CLOCK_REALTIME`], and
@@ -47,6 +48,16 @@ impl Hooks {
     /// creates the thread.
     pub const fn thread(mut self, create: fn(&NewThread) -> Option<i32>) -> Self {
         self.thread = Some(create);
+        self
+    }
+
+    /// Sets the hook that answers calls of syscall(2). `answer` gets the number of the system call and six arguments,
+    /// which are valid for that call. It returns the result, or sets errno and returns -1. If it returns `None`, the next
+    /// hook or the C library answers.
+    ///
+    /// The hook also gets the system call of `getentropy` and `arc4random`. It runs before the hooks for random bytes.
+    pub const fn system_call(mut self, answer: SystemCallHook) -> Self {
+        self.system_call = Some(answer);
         self
     }
 }
@@ -76,6 +87,10 @@ pub(crate) fn fill_random(bytes: &mut [u8]) -> bool {
 /// The first answer of a thread hook.
 pub(crate) fn create_thread(thread: &NewThread) -> Option<i32> {
     registered().find_map(|hooks| hooks.thread?(thread))
+}
+
+pub(crate) fn system_call_hooks() -> impl Iterator<Item = SystemCallHook> {
+    registered().filter_map(|hooks| hooks.system_call)
 }
 
 fn registered() -> impl Iterator<Item = &'static Hooks> {

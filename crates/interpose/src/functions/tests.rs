@@ -1,9 +1,11 @@
 //! Functions that the standard library does not call.
 
+mod random;
+
 use std::cell::Cell;
 use std::ptr;
 
-use super::{Timespec, Timeval, clock_gettime, getrandom, gettimeofday, time};
+use super::{Timespec, Timeval, clock_gettime, gettimeofday, time};
 use crate::{CLOCK_REALTIME, Hooks, register};
 
 thread_local!(static SHOWN: Cell<Option<i64>> = const { Cell::new(None) });
@@ -41,10 +43,4 @@ fn all_clock_functions_return_the_same_time() {
     assert!(real.iter().all(|shown| *shown > 1_700_000_000_000_000_000), "{real:?}");
     // SAFETY: both may be null.
     assert_eq!(unsafe { gettimeofday(ptr::null_mut(), ptr::null_mut()) }, 0);
-}
-
-#[test]
-fn getrandom_of_zero_bytes_needs_no_buffer() {
-    // SAFETY: nothing is written.
-    assert_eq!(unsafe { getrandom(ptr::null_mut(), 0, 0) }, 0);
 }

@@ -34,6 +34,10 @@ impl fmt::Display for Divergence {
         writeln!(f, "HashMap, an address, a clock of the machine, a thread, or a static of an earlier run")?;
         writeln!(
             f,
+            "the seed decides a library's random numbers and clocks only with the feature `intercept`"
+        )?;
+        writeln!(
+            f,
             "`tokio::select!` and `tokio::sync::watch` also choose at random, without the seed: write"
         )?;
         writeln!(f, "`select! {{ biased; .. }}`, and use the channels of samestep-local-sync")?;

@@ -137,7 +137,7 @@ impl Frame {
 const AWAITS_MAX: usize = 8;
 /// The directories of the crates that can be on the stack between a program and this file.
 const OUR_CRATES: [&str; 4] = ["sim", "interpose", "provider-adapters", "provider-traits"];
-const FUNCTIONS: [&str; 13] = [
+const FUNCTIONS: [&str; 15] = [
     "std::",
     "core::",
     "alloc::",
@@ -147,6 +147,8 @@ const FUNCTIONS: [&str; 13] = [
     "samestep_provider_traits::",
     "getrandom",
     "getentropy",
+    "arc4random",
+    "syscall",
     "clock_gettime",
     "gettimeofday",
     "pthread_create",

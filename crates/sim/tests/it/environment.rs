@@ -85,6 +85,7 @@ fn sim_check_sets_the_share_of_seeds_that_run_twice() {
     assert_eq!(["0", "1", "32"].map(runs), ["64", "128", "66"]);
     let text = complained("diverges", &[("SIM_CHECK", "1")]);
     assert!(text.contains("differ: something is not decided by the seed"), "{text}");
+    assert!(text.contains("random numbers and clocks only with the feature `intercept`"), "{text}");
     for advice in ["tokio::select!", "biased;", "tokio::sync::watch", "samestep-local-sync"] {
         assert!(text.contains(advice), "{text}");
     }

@@ -155,17 +155,26 @@ fn first_below_kernel(frames: &[Frame]) -> usize {
     // Right below a handler is the frame that Linux made for the signal, or the function of the C library that asked.
     let is_handler = |frame: &Frame| HANDLERS.iter().any(|handler| frame.function.ends_with(handler));
     if let Some(handler) = frames.iter().position(is_handler) {
-        return handler + 2;
+        // A hook has the frames of interpose between itself and that function.
+        let is_hooked =
+            frames.get(handler + 1).is_some_and(|frame| frame.function.ends_with(SYSTEM_CALL_HOOK));
+        let below_hook = below_functions(&frames[handler..], &HOOKED_FUNCTIONS).filter(|_| is_hooked);
+        return handler + below_hook.unwrap_or(2);
     }
-    let is_ours = |frame: &Frame| FUNCTIONS.contains(&frame.function.as_str());
-    let Some(function) = frames.iter().position(is_ours) else {
+    below_functions(frames, &FUNCTIONS).unwrap_or_else(|| {
         // Our functions have sites too, so this handler comes last.
-        return frames
+        frames
             .iter()
             .position(|frame| frame.function.ends_with(SITE_HANDLER))
-            .map_or(0, |handler| handler + 2);
-    };
-    function + frames[function..].iter().take_while(|frame| is_ours(frame)).count()
+            .map_or(0, |handler| handler + 2)
+    })
+}
+
+/// The index after the first sequence of frames with these `names`.
+fn below_functions(frames: &[Frame], names: &[&str]) -> Option<usize> {
+    let is_named = |frame: &Frame| names.contains(&frame.function.as_str());
+    let first = frames.iter().position(is_named)?;
+    Some(first + frames[first..].iter().take_while(|frame| is_named(frame)).count())
 }
 
 impl Frame {
@@ -281,6 +290,10 @@ const OWN_DEPTH_MAX: usize = 40;
 /// The functions of `sys` that answer a program or preempt it.
 const HANDLERS: [&str; 4] = ["on_trapped_call", "answer_direct_call", "on_time_used", "ask_test"];
 const SITE_HANDLER: &str = "on_illegal_instruction";
+const SYSTEM_CALL_HOOK: &str = "answer_system_call";
+/// The functions of the C library that call [`SYSTEM_CALL_HOOK`].
+const HOOKED_FUNCTIONS: [&str; 5] =
+    ["syscall", "getentropy", "arc4random", "arc4random_buf", "arc4random_uniform"];
 /// The functions of the C library that the test binary defines, and that preempt or end a program.
 const FUNCTIONS: [&str; 14] = [
     "fork",
@@ -337,6 +350,22 @@ mod tests {
                 ("main", "./a.rs:1"),
             ];
             assert_eq!(site(&frames), ("mutex::lock".into(), "settle at ./src/shop.rs:12:5".into()));
+        }
+    }
+
+    #[test]
+    fn frames_between_a_hook_and_its_function_are_skipped() {
+        for entries in [&["syscall"][..], &["getentropy"], &["arc4random_buf", "arc4random"]] {
+            let ours =
+                ["answer_direct_call", "answer_system_call", "hooked_system_call"].iter().chain(entries);
+            let frames = ours.map(|function| (*function, "./src/functions.rs:1:1")).chain([PARK, SETTLE]);
+            let frame = |(function, file): (&str, &str)| Frame {
+                function: function.into(),
+                file: file.into(),
+                module: String::new(),
+            };
+            let CallSite { operation, caller } = call_site_in(&frames.map(frame).collect::<Vec<_>>());
+            assert_eq!((&*operation, &*caller), ("park::park", "settle at ./src/shop.rs:12:5"));
         }
     }
 

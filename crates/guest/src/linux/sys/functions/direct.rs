@@ -4,7 +4,7 @@
 
 #![expect(clippy::cast_sign_loss, reason = "system calls take their arguments as unsigned registers")]
 
-use std::ffi::{CStr, c_int, c_long, c_void};
+use std::ffi::{CStr, c_int, c_void};
 use std::mem::transmute;
 use std::ptr;
 use std::sync::atomic::AtomicPtr;
@@ -16,7 +16,7 @@ use crate::linux::sys::dispatch;
 macro_rules! direct {
     ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty = $number:path;)*) => {
         pub(super) fn needed() -> usize {
-            [$($name as *const () as usize),*].into_iter().fold(syscall as *const () as usize, usize::max)
+            [$($name as *const () as usize),*].into_iter().fold(0, usize::max)
         }
 
         $(
@@ -57,32 +57,16 @@ direct! {
     epoll_ctl(epoll: c_int, operation: c_int, file: c_int, event: *mut c_void) -> c_int = libc::SYS_epoll_ctl;
 }
 
-/// Waits for a futex and wakes others, as locks of the standard library do. All other calls are trapped.
+/// Answers syscall(2) for a futex, as locks of the standard library use it, and for random bytes, which must not go to
+/// the hooks of the host. All other calls are trapped.
 ///
 /// # Safety
 ///
-/// The rules of syscall(2) apply. The C function takes any number of arguments, and Linux uses at most six. The last
-/// one is on the stack, where it can be read even if the caller did not pass it.
-#[unsafe(no_mangle)]
-unsafe extern "C" fn syscall(
-    number: c_long,
-    first: c_long,
-    second: c_long,
-    third: c_long,
-    fourth: c_long,
-    fifth: c_long,
-    sixth: c_long,
-) -> c_long {
-    type Real = unsafe extern "C" fn(c_long, c_long, c_long, c_long, c_long, c_long, c_long) -> c_long;
-    static REAL: AtomicPtr<c_void> = AtomicPtr::new(ptr::null_mut());
-    if number == libc::SYS_futex && dispatch::is_in_program() {
-        let arguments = [first, second, third, fourth, fifth, sixth].map(|argument| argument as u64);
-        // SAFETY: the caller keeps the conditions of syscall(2).
-        return unsafe { dispatch::answer_direct_call(number, &arguments) };
+/// The rules of syscall(2) apply.
+pub(super) unsafe fn answer_system_call(number: i64, arguments: [u64; 6]) -> Option<i64> {
+    if !matches!(number, libc::SYS_futex | libc::SYS_getrandom) || !dispatch::is_in_program() {
+        return None;
     }
-    let Some(real) = find_real(&REAL, c"syscall") else { return -1 };
-    // SAFETY: the C library's function takes seven numbers, too.
-    let real = unsafe { transmute::<*mut c_void, Real>(real) };
     // SAFETY: the caller keeps the conditions of syscall(2).
-    unsafe { real(number, first, second, third, fourth, fifth, sixth) }
+    Some(unsafe { dispatch::answer_direct_call(number, &arguments) })
 }

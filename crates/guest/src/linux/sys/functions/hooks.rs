@@ -1,4 +1,4 @@
-//! Answers to the functions that `samestep-interpose` defines: clocks, random bytes and new threads.
+//! Answers to the functions that `samestep-interpose` defines: clocks, random bytes, new threads and `syscall`.
 //!
 //! The C library answers some of them without a system call, which could not be trapped.
 
@@ -6,11 +6,15 @@ use std::ffi::c_void;
 
 use samestep_interpose::{Hooks, NewThread, StartRoutine};
 
-use super::threads;
+use super::{direct, threads};
 use crate::linux::process;
 use crate::linux::sys::{calls, dispatch};
 
-pub(super) static HOOKS: Hooks = Hooks::new().clock(read_clock).random(fill_random).thread(create_thread);
+pub(super) static HOOKS: Hooks = Hooks::new()
+    .clock(read_clock)
+    .random(fill_random)
+    .thread(create_thread)
+    .system_call(direct::answer_system_call);
 
 fn read_clock(clock: i32) -> Option<i64> {
     if !dispatch::is_in_program() {
