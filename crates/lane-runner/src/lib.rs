@@ -51,6 +51,7 @@
 //! - for commands, the modification times, modes and creation order of the project's files;
 //! - contents and holes of the heap;
 //! - CPU affinity, and so `available_parallelism`;
+//! - the terminal in `COLUMNS`, `LINES`, `TERM` and `NO_COLOR`;
 //! - the thread counts that thread pools read from the environment, and further variables.
 //!
 //! Neighbouring iterations differ in each of these. If a machine has only one choice, such as one CPU or no locale but

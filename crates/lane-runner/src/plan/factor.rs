@@ -19,6 +19,7 @@ pub(crate) enum Factor {
     HeapLayout,
     Cpus,
     ThreadCounts,
+    Terminal,
     Environment,
     CurrentDirectory,
     HomeDirectory,
@@ -92,6 +93,9 @@ impl Factor {
             Self::HeapLayout => ("heap blocks before the lane", "the heap layout (the order of addresses)"),
             Self::Cpus => ("CPUs", "the number of CPUs"),
             Self::ThreadCounts => ("thread counts (RAYON_NUM_THREADS, ..)", "the thread count of pools"),
+            Self::Terminal => {
+                ("terminal (COLUMNS, LINES, TERM, NO_COLOR)", "the size, type or colors of the terminal")
+            }
             Self::Environment => ("extra environment", "unrelated environment variables"),
             Self::CurrentDirectory => ("current directory", "the path of the current directory"),
             Self::HomeDirectory => ("home directory (HOME, XDG_*)", "the path of the home directory"),

@@ -27,6 +27,7 @@ pub(crate) struct Variation {
     other_file_system: Option<PathBuf>,
     heap_fill: u8,
     thread_count: u32,
+    terminal: Terminal,
     cpus: CpuShare,
     noise: Vec<(String, String)>,
     /// `None` for a native run.
@@ -51,6 +52,27 @@ pub(crate) struct CpuShare {
     pub(crate) first: usize,
     /// Number of CPUs that the process may use; at least `count`.
     pub(crate) available: usize,
+}
+
+/// The terminal that the environment describes. No stream of a run is a terminal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Terminal {
+    columns: u32,
+    lines: u32,
+    name: &'static str,
+    has_colors: bool,
+}
+
+impl Terminal {
+    fn draw(iteration: u32) -> Self {
+        let (columns, lines) = cycle(&TERMINAL_SIZES, iteration);
+        Self {
+            columns,
+            lines,
+            name: cycle(&TERMINAL_NAMES, iteration),
+            has_colors: iteration.is_multiple_of(2),
+        }
+    }
 }
 
 impl Variation {
@@ -79,6 +101,7 @@ impl Variation {
                 .filter(|_| at(Factor::FileSystem) % 2 == 1),
             heap_fill: if capabilities.fills_heap { cycle(&HEAP_FILLS, at(Factor::HeapFill)) } else { 0 },
             thread_count: cycle(&THREAD_COUNTS, at(Factor::ThreadCounts)),
+            terminal: Terminal::draw(at(Factor::Terminal)),
             // The first run uses all CPUs, the next one CPU less, and so on in a cycle.
             cpus: CpuShare { count: available - skipped, first: skipped, available },
             noise: noise(iteration_of(Factor::Environment, number, overrides)),
@@ -157,9 +180,15 @@ impl Variation {
             set("LC_ALL", self.locale()),
             set("USER", self.user),
             set("LOGNAME", self.user),
+            set("COLUMNS", &self.terminal.columns.to_string()),
+            set("LINES", &self.terminal.lines.to_string()),
+            set("TERM", self.terminal.name),
             // glibc fills new blocks with the complement of this byte, and freed blocks with the byte.
             set("MALLOC_PERTURB_", &self.heap_fill.to_string()),
         ];
+        if !self.terminal.has_colors {
+            environment.push(set("NO_COLOR", "1"));
+        }
         if cfg!(target_os = "macos") && self.heap_fill != 0 {
             // The allocator of macOS uses these for the same purpose.
             environment.extend([set("MallocPreScribble", "1"), set("MallocScribble", "1")]);
@@ -225,6 +254,10 @@ impl Variation {
                 format!("{count} of {available}, from number {first}")
             }
             Factor::ThreadCounts => self.thread_count.to_string(),
+            Factor::Terminal => {
+                let Terminal { columns, lines, name, has_colors } = self.terminal;
+                format!("{columns}x{lines} {name}{}", if has_colors { "" } else { " with NO_COLOR" })
+            }
             Factor::Environment => {
                 let bytes: usize = self.noise.iter().map(|(key, value)| key.len() + value.len() + 2).sum();
                 format!("{} variables, {bytes} bytes", self.noise.len())
@@ -363,6 +396,12 @@ const THREAD_COUNT_KEYS: [&str; 5] = [
     "SMOL_THREADS",
     "ASYNC_STD_THREAD_COUNT",
 ];
+
+/// Columns and lines. The first size is the one that programs assume without the variables.
+const TERMINAL_SIZES: [(u32, u32); 5] = [(80, 24), (47, 11), (200, 60), (120, 40), (72, 30)];
+
+/// Terminals with colors, with only bold text, and without control sequences. Each terminfo database has them.
+const TERMINAL_NAMES: [&str; 3] = ["xterm-256color", "vt100", "dumb"];
 
 /// Seconds by which copied files are older than the originals: none, seconds, hours, days and more than a year.
 const FILE_AGES_SECONDS: [u64; 5] = [0, 34_560_007, 3, 7_261, 262_861];

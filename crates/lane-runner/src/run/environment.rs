@@ -28,7 +28,7 @@ pub(crate) fn apply(
         match key {
             "TMP" | "TEMP" | "TEMPDIR" => command.env(key, temporary),
             "USERNAME" | "LNAME" => command.env(key, variation.user()),
-            "OLDPWD" | "LANGUAGE" => command.env_remove(key),
+            "OLDPWD" | "LANGUAGE" | "NO_COLOR" => command.env_remove(key),
             _ if key.starts_with("LC_") => command.env(key, variation.locale()),
             _ if !key.starts_with("XDG_") => continue,
             // Installed programs need the system's entries of these search paths.

@@ -43,7 +43,7 @@ fn each_variation_is_named() {
             "the file system (often its order of directory entries)",
         ),
         ("echo $RAYON_NUM_THREADS", "the thread count of pools"),
-        ("env | wc -l", "unrelated environment variables"),
+        ("env | grep -vc NO_COLOR", "unrelated environment variables"),
         ("pwd", "the path of the current directory"),
         ("echo $HOME", "the path of the home directory"),
         ("echo $TMPDIR", "the path of the temporary directory"),
@@ -51,6 +51,14 @@ fn each_variation_is_named() {
         ("ls -l a | cut -c 1-10", "the file modes of the checkout"),
     ];
     check_causes("", &cases[..size(4, cases.len())]);
+}
+
+/// The caller's values must not hide the variation.
+#[test]
+fn each_variable_of_the_terminal_is_varied() {
+    let scripts = ["echo $COLUMNS", "echo $LINES", "echo $TERM", "echo ${NO_COLOR+set}"];
+    let cases = scripts.map(|script| (script, "the size, type or colors of the terminal"));
+    check_causes("export COLUMNS=80 LINES=24 TERM=dumb NO_COLOR=1", &cases);
 }
 
 /// The machine may have no locale but C, so a script replaces `locale -a`.

@@ -19,8 +19,8 @@ use crate::suite::is_lane_name;
 /// Checks that a command or a Cargo test gives the same result in every run, and names the cause if it does not.
 ///
 /// Each run works in a new copy of the project, with another time zone, locale, USER, umask, file system, paths, file
-/// times and modes, heap contents, environment, CPU affinity and thread count. The exit code, standard output, standard
-/// error and the written files must be equal in all runs.
+/// times and modes, heap contents, environment, terminal variables, CPU affinity and thread count. The exit code,
+/// standard output, standard error and the written files must be equal in all runs.
 ///
 /// On Linux x86-64, further runs on simulated nodes vary the date, the host name, the kernel release, the user, the
 /// number of CPUs, the order of directory entries, inode numbers, addresses, random bytes and the order of threads.

@@ -53,6 +53,7 @@ fn a_hundred_runs_see_every_value() {
         modes of a command's files: 5
         order of a command's files: 3
         temporary directory (TMPDIR): 100
+        terminal (COLUMNS, LINES, TERM, NO_COLOR): 30
         thread counts (RAYON_NUM_THREADS, ..): 5
         time zone (TZ): 8
         umask: 4

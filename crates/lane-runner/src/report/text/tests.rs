@@ -103,6 +103,7 @@ fn divergence_is_rendered() {
                 heap fill (MALLOC_PERTURB_): 0 / 85
                 heap blocks before the lane: 254 in layout 0 / 868 in layout 2
                 thread counts (RAYON_NUM_THREADS, ..): 4 / 3
+                terminal (COLUMNS, LINES, TERM, NO_COLOR): 80x24 xterm-256color / 200x60 dumb
                 extra environment: 0 variables, 0 bytes / 2 variables, 899 bytes
                 current directory: cwd/5eaddc20 / cwd/565234b0/99e6edaa/68662666
                 home directory (HOME, XDG_*): home0 / home2xx
@@ -201,6 +202,7 @@ fn skipped_lane_is_rendered() {
                 heap blocks before the lane: 254 in layout 0 / 121 in layout 1
                 CPUs: 2 of 2, from number 0 / 1 of 2, from number 1
                 thread counts (RAYON_NUM_THREADS, ..): 4 / 1
+                terminal (COLUMNS, LINES, TERM, NO_COLOR): 80x24 xterm-256color / 47x11 vt100 with NO_COLOR
                 extra environment: 0 variables, 0 bytes / 1 variables, 529 bytes
                 current directory: cwd/5eaddc20 / cwd/b566049/6edbde08
                 home directory (HOME, XDG_*): home0 / home1x
