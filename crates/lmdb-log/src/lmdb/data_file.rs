@@ -1,13 +1,14 @@
 //! Opens and checks one LMDB data file, and reads it without a mapping or a lock.
 
 use std::fs::File;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use crate::lmdb::error::{Lost, MetaProblem, OpenError, PageProblem, ReadError};
 use crate::lmdb::format::{
     DATA_VERSION, DUPLICATES, KNOWN_TABLE_FLAGS, META_BYTES, Meta, PAGE_BYTES_MAX, PAGE_BYTES_MIN, SUB_TREE,
-    TREE_RECORD_BYTES, TreeRecord,
+    TREE_RECORD_BYTES, TreeRecord, other_platform,
 };
 use crate::lmdb::pages::{Limits, Pages};
 use crate::lmdb::read_at::ReadAt;
@@ -97,8 +98,8 @@ impl<R: ReadAt + ?Sized> DataFile<R> {
         let mut found = read_metas(&*reader, byte_len)?;
         for _ in 1..ATTEMPTS {
             let error = match Self::with_metas(Arc::clone(&reader), &found, choice) {
-                Ok(file) => return Ok(file),
-                Err(error) => error,
+                Err(error) if !matches!(error, OpenError::Io(_)) => error,
+                opened => return opened,
             };
             // A meta page that is being written looks corrupt.
             let again = read_metas(&*reader, reader.byte_len()?)?;
@@ -300,8 +301,14 @@ impl<R: ReadAt + ?Sized> DataFile<R> {
         let first_missing = self.page_count();
         let mut missing = self.meta.last_page + 1 - first_missing;
         let mut lists = self.free_lists();
-        // If a list cannot be read, its pages count as missing.
-        while let Some(entry) = lists.next_entry().map_err(|_| truncated())? {
+        // If a list is corrupt or beyond the end of the file, its pages count as missing.
+        let unreadable = |error| match error {
+            ReadError::Io { source, .. } if source.kind() != io::ErrorKind::UnexpectedEof => {
+                OpenError::Io(source)
+            }
+            _ => truncated(),
+        };
+        while let Some(entry) = lists.next_entry().map_err(unreadable)? {
             let pages = crate::lmdb::free_list::pages(entry.value)
                 .filter(|page| *page >= first_missing)
                 .count() as u64;
@@ -365,8 +372,24 @@ fn find_metas<R: ReadAt + ?Sized>(
         }
         page_bytes *= 2;
     }
+    refuse_other_platform(reader, byte_len)?;
     // The first meta page is corrupt, and no page size leads to a sound second one.
     Ok([first, Err(MetaProblem::Missing)])
+}
+
+/// Fails if both meta pages have the format of another kind of host.
+fn refuse_other_platform<R: ReadAt + ?Sized>(reader: &R, byte_len: u64) -> Result<(), OpenError> {
+    let platform_at = |page, offset: u32| {
+        let bytes = read_meta_bytes(reader, byte_len, offset.into());
+        bytes.map(|bytes| other_platform(&bytes?, page))
+    };
+    let Some(platform) = platform_at(0, 0)? else { return Ok(()) };
+    for shift in PAGE_BYTES_MIN.ilog2()..=PAGE_BYTES_MAX.ilog2() {
+        if platform_at(1, 1 << shift)? == Some(platform) {
+            return Err(OpenError::OtherPlatform { platform });
+        }
+    }
+    Ok(())
 }
 
 fn read_meta<R: ReadAt + ?Sized>(
@@ -375,12 +398,22 @@ fn read_meta<R: ReadAt + ?Sized>(
     page: u64,
     offset: u64,
 ) -> Result<Result<Meta, MetaProblem>, OpenError> {
+    let bytes = read_meta_bytes(reader, byte_len, offset)?;
+    Ok(bytes.map_or(Err(MetaProblem::Missing), |bytes| Meta::decode(&bytes, page)))
+}
+
+/// Returns `None` if the file is too short.
+fn read_meta_bytes<R: ReadAt + ?Sized>(
+    reader: &R,
+    byte_len: u64,
+    offset: u64,
+) -> Result<Option<[u8; META_BYTES]>, OpenError> {
     if byte_len < offset + META_BYTES as u64 {
-        return Ok(Err(MetaProblem::Missing));
+        return Ok(None);
     }
     let mut bytes = [0; META_BYTES];
     reader.read_exact_at(&mut bytes, offset)?;
-    Ok(Meta::decode(&bytes, page))
+    Ok(Some(bytes))
 }
 
 fn choose(found: &[Result<Meta, MetaProblem>; 2], choice: MetaChoice) -> Result<Meta, OpenError> {

@@ -25,11 +25,20 @@ pub enum OpenError {
     /// A newer LMDB wrote the file, in an unknown format. This is not corruption.
     #[error(
         "a newer LMDB wrote the file, in data version {found}, but this program reads only version 1; the file is not \
-         damaged: copy it with `mdb_dump` of the newer version and `mdb_load` of LMDB 0.9"
+         damaged: {CONVERSION}"
     )]
     NewerVersion {
         /// The format version in the file.
         found: u32,
+    },
+    /// LMDB wrote the file on a host with another word size or byte order. This is not corruption.
+    #[error(
+        "LMDB wrote the file on a {platform} host, but this program reads only files of 64-bit little-endian hosts; \
+         the file is not damaged: {CONVERSION}"
+    )]
+    OtherPlatform {
+        /// The word size and the byte order, such as `32-bit little-endian`.
+        platform: &'static str,
     },
     /// The file ends before the last page in use. With LMDB, reading a missing page would kill the process (SIGBUS).
     #[error(
@@ -43,6 +52,11 @@ pub enum OpenError {
         needed_bytes: u64,
     },
 }
+
+/// `mdb_load` 0.9.35 drops the flags of the first table in its input, so an empty table goes first.
+const CONVERSION: &str = "copy its named tables to an empty directory with \
+    `(mdb_dump OLD | grep -v '^ '; mdb_dump -a OLD) | mdb_load NEW`, where `mdb_dump` is of the LMDB that wrote the \
+    file, and `mdb_load` of LMDB 0.9 on this host";
 
 /// The problem with a meta page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -128,7 +142,11 @@ pub enum PageProblem {
     },
     /// A key is not greater than the previous key, or not less than the next one. The previous and the next key can be
     /// on other pages.
-    #[error("the key of entry {at} is out of order: keys must ascend")]
+    ///
+    /// The page can be sound: a program can give a table its own comparator, and LMDB does not record that in the file.
+    #[error(
+        "the key of entry {at} is out of order: keys must ascend, unless the table has its own comparator"
+    )]
     Order {
         /// The index of the entry on its page, from 0.
         at: usize,
@@ -184,6 +202,13 @@ pub enum PageProblem {
     },
 }
 
+impl PageProblem {
+    /// The words between a page and this problem in a message.
+    pub(crate) fn verdict(self) -> &'static str {
+        if matches!(self, Self::Order { .. }) { "may be corrupt" } else { "is corrupt" }
+    }
+}
+
 /// Why a page or an entry could not be read. After an error, a reader does not move: the next call tries the same entry
 /// again.
 #[derive(Debug, thiserror::Error)]
@@ -199,7 +224,7 @@ pub enum ReadError {
     },
     /// A page is corrupt, so the entries on the page and on the pages below it cannot be read.
     /// [`Events::skip_damage`](crate::Events::skip_damage) continues after them.
-    #[error("page {page} is corrupt: {problem}; lost: {lost}")]
+    #[error("page {page} {}: {problem}; lost: {lost}", problem.verdict())]
     Damaged {
         /// The corrupt page.
         page: u64,
@@ -230,6 +255,12 @@ pub enum ReadError {
     /// that state. This is not corruption. Open the file again.
     #[error("the file has changed while it was read: try again, or stop its writer first")]
     Changed,
+    /// The table of events of a pier lacks LMDB's flag for integer keys, so LMDB sorts the events by their lowest byte.
+    /// `mdb_load` 0.9.35 drops that flag. [`page_scan`](crate::page_scan) still finds the events.
+    #[error(
+        "the table of events lacks the flag for integer keys, as after `mdb_load`: `salvage` restores the flag"
+    )]
+    NoIntegerKeys,
 }
 
 /// The entries that cannot be read because a page is corrupt.

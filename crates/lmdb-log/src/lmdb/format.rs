@@ -1,8 +1,8 @@
 //! The format of an LMDB data file, version 1.
 //!
 //! Source: the structures `MDB_page`, `MDB_node`, `MDB_db` and `MDB_meta` in LMDB's `mdb.c`, versions 0.9.x and the
-//! branch that heed builds. Both write the same format. All numbers are little-endian. The file of a big-endian host
-//! has another magic number and is refused.
+//! branch that heed builds. Both write the same format. All numbers are little-endian, and page numbers have 64
+//! bits. The files of other hosts are refused.
 
 use std::ops::Range;
 
@@ -105,6 +105,23 @@ impl Meta {
     }
 }
 
+/// The kind of host that wrote meta page `page`, if it has another word size or byte order than the known format.
+///
+/// The page starts with `number word | padding u16 | flags u16 | bounds u32 | magic u32`.
+pub(crate) fn other_platform(bytes: &[u8; META_BYTES], page: u8) -> Option<&'static str> {
+    let platforms =
+        [("32-bit little-endian", 4, false), ("32-bit big-endian", 4, true), ("64-bit big-endian", 8, true)];
+    platforms.into_iter().find_map(|(name, word_bytes, is_big_endian)| {
+        let field = |at: usize, len: usize| {
+            let append = |number: u64, byte: &u8| number << 8 | u64::from(*byte);
+            let digits = bytes[at..at + len].iter();
+            if is_big_endian { digits.fold(0, append) } else { digits.rfold(0, append) }
+        };
+        let fields = [field(0, word_bytes), field(word_bytes + 2, 2), field(word_bytes + 8, 4)];
+        (fields == [page.into(), META_PAGE.into(), MAGIC.into()]).then_some(name)
+    })
+}
+
 /// The root page, size and flags of a tree of pages. Each table is one tree. In LMDB's source, this is `MDB_db`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TreeRecord {
@@ -199,7 +216,7 @@ impl PageHeader {
             0x01 => Some(PageKind::Branch),
             0x02 => Some(PageKind::Leaf),
             0x04 => Some(PageKind::Overflow),
-            0x08 => Some(PageKind::Meta),
+            META_PAGE => Some(PageKind::Meta),
             _ => None,
         }
     }
@@ -348,6 +365,8 @@ pub(crate) const BIG_DATA: u16 = 0x01;
 pub(crate) const SUB_TREE: u16 = 0x02;
 /// Node flag: the key has several values, on a page inside the node or in a tree.
 pub(crate) const DUPLICATE_DATA: u16 = 0x04;
+/// Page flag: the page is a meta page.
+const META_PAGE: u16 = 0x08;
 /// Page flag: fixed-size values without entry headers.
 pub(crate) const PACKED: u16 = 0x20;
 /// Page flag: the page is inside a node.

@@ -3,8 +3,10 @@
 //! The check accepts a file only if it is as LMDB writes it, because LMDB can crash on any other file. So it also reports
 //! pages whose entries can still be read.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::rc::Rc;
 
 use crate::lmdb::data_file::{DataFile, Table};
 use crate::lmdb::error::{Lost, PageProblem, ReadError};
@@ -36,6 +38,12 @@ pub struct Structure {
     /// Number of pages that are neither in use nor free. Such pages waste space, but do no harm. 0 if any page is
     /// corrupt, because they cannot be counted then.
     pub leaked_pages: u64,
+    /// The names of the tables whose keys, or whose values of one key, do not ascend. Such a table has its own
+    /// comparator, which LMDB does not record in the file, or it is corrupt. All its other rules are checked.
+    ///
+    /// The readers need the order in the unnamed table and in tables whose keys are numbers. There, it is reported in
+    /// `damages`, as [`PageProblem::Order`].
+    pub unordered_tables: Vec<Vec<u8>>,
 }
 
 /// A corrupt page, and the entries that are lost with it.
@@ -66,6 +74,14 @@ impl DamagedPage {
 /// [`ReadError::Io`] if the device reports an error, and [`ReadError::Changed`] if a writer interferes. Corruption is
 /// not an error, but part of the result.
 pub fn check<R: ReadAt + ?Sized>(file: &DataFile<R>) -> Result<Structure, ReadError> {
+    check_with_logs(file, &|_| true)
+}
+
+/// Like [`check`]. A table whose keys are numbers needs their order only if `is_log` accepts its name.
+pub(crate) fn check_with_logs<R: ReadAt + ?Sized>(
+    file: &DataFile<R>,
+    is_log: &dyn Fn(&[u8]) -> bool,
+) -> Result<Structure, ReadError> {
     let meta = *file.meta();
     let mut check = Check {
         file,
@@ -82,9 +98,16 @@ pub fn check<R: ReadAt + ?Sized>(file: &DataFile<R>) -> Result<Structure, ReadEr
         record: meta.free,
         order: KeyOrder::Integer,
         kind: TreeKind::FreePages,
+        is_unordered: None,
     })?;
     let order = KeyOrder::of(&meta.main);
-    check.tree(&Tree { table: None, record: meta.main, order, kind: TreeKind::Tables })?;
+    check.tree(&Tree {
+        table: None,
+        record: meta.main,
+        order,
+        kind: TreeKind::Tables,
+        is_unordered: None,
+    })?;
     for (name, table) in check.tables.clone() {
         let text = String::from_utf8_lossy(&name).into_owned();
         let order = KeyOrder::of(&table.record);
@@ -93,7 +116,13 @@ pub fn check<R: ReadAt + ?Sized>(file: &DataFile<R>) -> Result<Structure, ReadEr
             Err(error @ (ReadError::Io { .. } | ReadError::Changed)) => return Err(error),
             _ => TreeKind::Values,
         };
-        check.tree(&Tree { table: Some(text), record: table.record, order, kind })?;
+        let needs_order = kind == TreeKind::Events && is_log(&name);
+        let is_unordered = (!needs_order).then(Rc::default);
+        let tree = Tree { table: Some(text), record: table.record, order, kind, is_unordered };
+        check.tree(&tree)?;
+        if tree.is_unordered.is_some_and(|is_unordered| is_unordered.get()) {
+            check.report.unordered_tables.push(name);
+        }
     }
     check.free_pages();
     Ok(check.report)
@@ -106,6 +135,18 @@ struct Tree {
     record: TreeRecord,
     order: KeyOrder,
     kind: TreeKind,
+    /// Whether the table has a key or a value out of order. `None` if that is corruption.
+    is_unordered: Option<Rc<Cell<bool>>>,
+}
+
+impl Tree {
+    /// Fails if entry `at` is out of order, and the tree cannot have its own comparator.
+    fn check_order(&self, is_in_order: bool, at: usize) -> Result<(), PageProblem> {
+        if !is_in_order {
+            self.is_unordered.as_ref().ok_or(PageProblem::Order { at })?.set(true);
+        }
+        Ok(())
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -317,6 +358,7 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
             record: self.file.meta().free,
             order: KeyOrder::Integer,
             kind: TreeKind::FreePages,
+            is_unordered: None,
         };
         let last_page = self.file.meta().last_page;
         let mut missing = BTreeSet::new();
@@ -408,9 +450,7 @@ fn branch(
         let is_within = low.is_none()
             || task.low <= low && task.high.as_ref().is_none_or(|high| low.as_ref() < Some(high));
         let ascends = children.last().is_none_or(|(_, previous)| at == 1 || previous < &low);
-        if !is_within || !ascends {
-            return Err(PageProblem::Order { at });
-        }
+        tree.check_order(is_within && ascends, at)?;
         children.push((node.child, low));
         nodes.push(node.extent());
     }
@@ -438,9 +478,7 @@ fn leaf_node(
     let is_within =
         task.low.as_ref().is_none_or(|low| *low <= key) && task.high.as_ref().is_none_or(|high| key < *high);
     let ascends = previous.as_ref().is_none_or(|previous| *previous < key);
-    if !is_within || !ascends {
-        return Err(PageProblem::Order { at });
-    }
+    tree.check_order(is_within && ascends, at)?;
     *previous = Some(key);
     Ok(node)
 }

@@ -20,6 +20,8 @@ pub struct Layout {
     /// The name of the table of events. Its keys are integers without gaps. The empty name means the unnamed table,
     /// which [`EpochWriter`](crate::EpochWriter) does not support.
     pub events_table: &'static str,
+    /// Whether the log's program writes only native integers as keys, so that a reader must not guess another form.
+    pub(crate) needs_integer_keys: bool,
 }
 
 impl Default for Layout {
@@ -30,8 +32,8 @@ impl Default for Layout {
 
 impl Layout {
     /// The layout of Vere, Urbit's runtime: directories `0i<number>`, file `data.mdb`, table `EVENTS`. The crate
-    /// samestep-lmdb-replay reads such logs.
-    pub const VERE: Self = Self { epoch_prefix: "0i", data_file: "data.mdb", events_table: "EVENTS" };
+    /// samestep-lmdb-replay reads such logs. Their keys must be native integers.
+    pub const VERE: Self = Self { needs_integer_keys: true, ..Self::new("0i", "data.mdb", "EVENTS") };
 
     /// Creates a layout with the given names.
     pub const fn new(
@@ -39,7 +41,7 @@ impl Layout {
         data_file: &'static str,
         events_table: &'static str,
     ) -> Self {
-        Self { epoch_prefix, data_file, events_table }
+        Self { epoch_prefix, data_file, events_table, needs_integer_keys: false }
     }
 
     /// The name of the directory of epoch `number`.

@@ -106,6 +106,9 @@ impl EpochLog {
         let name = self.layout.events_table;
         let read = |source| LogError::Read { path: path.clone(), source };
         match file.table(name.as_bytes()).map_err(read)? {
+            Some(table) if self.layout.needs_integer_keys && !table.record.has_integer_keys() => {
+                Err(read(ReadError::NoIntegerKeys))
+            }
             // The unnamed table always exists, and has no entries before the first event.
             Some(table) if table.record.entries == 0 => Ok(None),
             Some(table) => file.events(table).map(Some).map_err(read),

@@ -85,6 +85,8 @@ pub struct EpochWriter<'g> {
     entry: (fs::File, u64),
     /// The last event, or the last one before this epoch if it has none.
     last: u64,
+    /// The tables in which LMDB would not find a key with its default comparator.
+    unordered_tables: Vec<Vec<u8>>,
     guard: &'g WriteGuard,
     _lock: EnvironmentLock,
 }
@@ -140,7 +142,7 @@ impl<'g> EpochWriter<'g> {
     }
 
     /// Checks all pages of the data file of epoch `number` in the directory `dir`, and opens the file. The time for the
-    /// check grows with the file.
+    /// check grows with the file. Other named tables than that of the events may have their own comparators.
     ///
     /// # Errors
     ///
@@ -161,7 +163,8 @@ impl<'g> EpochWriter<'g> {
         layout.check_later_epochs(dir).map_err(|source| WriteError::Io { path: path.clone(), source })?;
         let file = DataFile::open(&path).map_err(|source| WriteError::Open { path: path.clone(), source })?;
         let read = |source| WriteError::Read { path: path.clone(), source };
-        let structure = structure::check(&file).map_err(read)?;
+        let is_log = |name: &[u8]| name == layout.events_table.as_bytes();
+        let structure = structure::check_with_logs(&file, &is_log).map_err(read)?;
         if let Some(damage) = structure.damages.into_iter().next().or_else(|| skipped_transaction(&file)) {
             return Err(WriteError::Damaged { path, damage });
         }
@@ -190,7 +193,9 @@ impl<'g> EpochWriter<'g> {
             });
         }
         drop(file);
-        Self::open_checked(dir, last, layout, options, guard)
+        let mut writer = Self::open_checked(dir, last, layout, options, guard)?;
+        writer.unordered_tables = structure.unordered_tables;
+        Ok(writer)
     }
 
     fn open_checked(
@@ -222,7 +227,8 @@ impl<'g> EpochWriter<'g> {
         })?;
         let entry = fs::File::open(dir).and_then(|dir| data_inode(&dir).map(|inode| (dir, inode)));
         let entry = entry.map_err(|source| WriteError::Io { path: dir.to_owned(), source })?;
-        let writer = Self { layout, env: Some(env), entry, last, guard, _lock: lock };
+        let writer =
+            Self { layout, env: Some(env), entry, last, unordered_tables: Vec::new(), guard, _lock: lock };
         // The process that created the file may have been killed before these fsyncs.
         let synced = sync_dir(dir).and_then(|()| sync_link_target(&dir.join(DATA_FILE)));
         synced.map_err(|source| WriteError::Io { path: dir.to_owned(), source })?;
@@ -237,7 +243,8 @@ impl<'g> EpochWriter<'g> {
     /// Writes `pairs` to the table `table`, whose keys are strings, in one transaction. Creates the table if necessary,
     /// and replaces the values of existing keys. The pairs are durable on return.
     ///
-    /// A writer can use up to 31 tables of pairs.
+    /// A writer can use up to 31 tables of pairs. It compares keys by their bytes, so do not pass a table for which
+    /// another program has its own comparator. Such a table is refused only if its keys are already in another order.
     ///
     /// # Errors
     ///
@@ -251,6 +258,11 @@ impl<'g> EpochWriter<'g> {
         if table == self.layout.events_table || table.contains('\0') {
             return Err(unsupported(
                 "pairs need a table other than that of the events, with no zero byte in its name",
+            ));
+        }
+        if self.unordered_tables.iter().any(|name| name == table.as_bytes()) {
+            return Err(unsupported(
+                "pairs need a table whose keys ascend, but this one has its own comparator or may be corrupt",
             ));
         }
         let lmdb = |error| WriteError::lmdb(env.path(), error);
@@ -469,7 +481,7 @@ pub enum WriteError {
         source: ReadError,
     },
     /// A page of the data file is corrupt. Salvage the file into a new one.
-    #[error("{}: page {} is corrupt: {}; salvage the file into a new one", path.display(), damage.page, damage.problem)]
+    #[error("{}: page {} {}: {}; salvage the file into a new one", path.display(), damage.page, damage.problem.verdict(), damage.problem)]
     Damaged {
         /// The file.
         path: PathBuf,

@@ -3,6 +3,7 @@
 
 mod arguments;
 mod boot;
+mod comparators;
 mod corruption;
 mod crafted_pages;
 mod driver;
@@ -16,6 +17,8 @@ mod live_copy;
 mod live_read;
 mod locks;
 mod mismatches;
+mod other_platforms;
 mod other_tables;
 #[cfg(target_os = "linux")]
 mod power;
+mod read_errors;

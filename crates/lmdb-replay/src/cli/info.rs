@@ -11,7 +11,7 @@ use super::{
     Failed, Outcome, Output, PierArgs, counted, human_bytes, of_open, of_read, print_json, print_message,
     survey_of, text_of,
 };
-use crate::vere::versions::{is_newer, newer_disk_version};
+use crate::vere::versions::{has_unknown_format, newer_disk_version, other_platform};
 use crate::vere::{
     DataError, DataSurvey, DiskVersion, EpochSurvey, Pier, SnapshotFiles, Survey, TextFile, ship_name,
 };
@@ -94,7 +94,11 @@ pub(super) fn run_epochs(args: &Args) -> Result<Outcome, Failed> {
         let data = epoch.data.as_ref().ok();
         let bounds = data.and_then(|data| data.bounds);
         let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
-        let unread = || if is_of_newer_version(&pier, &epoch.path) { "newer" } else { "corrupt" };
+        let unread = || match other_platform(&epoch.path) {
+            Some(_) => "foreign",
+            None if is_of_newer_version(&pier, &epoch.path) => "newer",
+            None => "corrupt",
+        };
         writeln!(
             out,
             "{:<16} {:>12} {:>12} {:>12}  {:<5} {:<8} {}",
@@ -143,7 +147,7 @@ fn report_unreadable(pier: &Pier, survey: &Survey) -> (Vec<PathBuf>, Outcome) {
 
 /// Whether the log, or its directory `dir`, has a newer version. Such a directory may need no data file.
 fn is_of_newer_version(pier: &Pier, dir: &Path) -> bool {
-    is_newer(dir) || is_newer(&pier.log_dir())
+    has_unknown_format(dir) || has_unknown_format(&pier.log_dir())
 }
 
 fn disk_number(pier: &Pier) -> u64 {

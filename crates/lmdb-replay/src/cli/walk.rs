@@ -7,7 +7,7 @@ use samestep_lmdb_log::{Event, Index, LogError};
 use super::{Failed, Outcome, of_log};
 use crate::vere::Pier;
 use crate::vere::maintain::refuse_unknown;
-use crate::vere::versions::is_newer;
+use crate::vere::versions::has_unknown_format;
 
 /// Calls `visit` for each event from `from` on, and for each gap and each corruption between them.
 ///
@@ -51,7 +51,7 @@ pub(super) fn refuse_if_newer(pier: &Pier, error: &LogError) -> Result<(), Faile
     | LogError::Gap { path, .. }
     | LogError::EarlyEvent { path, .. }
     | LogError::EpochStart { path, .. } = error
-        && path.ancestors().take_while(|dir| dir.starts_with(pier.log_dir())).any(is_newer)
+        && path.ancestors().take_while(|dir| dir.starts_with(pier.log_dir())).any(has_unknown_format)
     {
         refuse_unknown(&pier.log_dir())?;
     }

@@ -343,6 +343,19 @@ pub enum Problem {
         /// The text of the defect.
         why: String,
     },
+    /// LMDB wrote the data file on a host with another word size or byte order. The files in its directory were not
+    /// checked.
+    #[error(
+        "LMDB wrote the file on a {platform} host, but this release supports only 64-bit little-endian hosts"
+    )]
+    OtherPlatform {
+        /// The word size and the byte order, such as `32-bit little-endian`.
+        platform: &'static str,
+    },
+    /// The table EVENTS lacks LMDB's flag for integer keys, so LMDB does not keep the events in order. The events were
+    /// not checked.
+    #[error("the table EVENTS lacks the flag for integer keys, as after `mdb_load`")]
+    NoIntegerKeys,
 }
 
 fn unknown_epoc(text: &str) -> String {
@@ -387,6 +400,7 @@ impl Problem {
             | Self::MetaTransactions { .. }
             | Self::PageSpared(_)
             | Self::NewerLmdbVersion { .. }
+            | Self::OtherPlatform { .. }
             | Self::Leaked { .. } => 1,
             Self::Meta(_)
             | Self::MetaDiffers { .. }
@@ -395,6 +409,7 @@ impl Problem {
             | Self::Migrating => 2,
             Self::EpocMissing | Self::EpocEmpty | Self::EpocUnknown { .. } | Self::VereMissing => 3,
             Self::FirstEvent { .. }
+            | Self::NoIntegerKeys
             | Self::Gap { .. }
             | Self::Count { .. }
             | Self::SalvageLoss { .. }
@@ -435,6 +450,7 @@ impl Problem {
             | Self::EpocUnknown { .. }
             | Self::NewerDiskVersion { .. }
             | Self::NewerLmdbVersion { .. }
+            | Self::OtherPlatform { .. }
             | Self::EpochName { .. }
             | Self::PageSpared(_)
             | Self::StartMissing
@@ -546,8 +562,14 @@ impl Problem {
                 "check that the disk of this directory is mounted; if it is, restore the file from a backup, \
                  or `salvage` the readable events into a new pier"
             }
-            Self::NewerLmdbVersion { .. } => {
-                "use the runtime that wrote the file, or copy it with `mdb_dump` of the newer LMDB and `mdb_load` of 0.9"
+            // `mdb_load` 0.9.35 drops the flags of the first table in its input, so an empty table goes first.
+            Self::NewerLmdbVersion { .. } | Self::OtherPlatform { .. } => {
+                "use the runtime that wrote the file, or convert it into an empty directory with \
+                 `(mdb_dump OLD | grep -v '^ '; mdb_dump -a OLD) | mdb_load NEW`, where `mdb_dump` is of the LMDB that \
+                 wrote it and `mdb_load` of LMDB 0.9; then `verify` a copy of the pier with the new file"
+            }
+            Self::NoIntegerKeys => {
+                "do not start the ship; `salvage` copies its events into a new pier with the flag"
             }
             Self::Unopenable { .. } | Self::Page(_) | Self::MorePages { .. } => {
                 "restore the file from a backup, or `salvage` the readable events into a new pier"

@@ -18,9 +18,17 @@ pub(super) struct Newer {
     pub(super) known: u8,
 }
 
-/// Whether [`newer_in`] finds a version.
-pub(crate) fn is_newer(dir: &Path) -> bool {
-    matches!(newer_in(dir), Ok(Some(_)))
+/// Whether [`newer_in`] or [`other_platform`] finds a format that this crate cannot judge.
+pub(crate) fn has_unknown_format(dir: &Path) -> bool {
+    matches!(newer_in(dir), Ok(Some(_))) || other_platform(dir).is_some()
+}
+
+/// The kind of host that wrote the data file in `dir`, if this crate cannot read its format.
+pub(crate) fn other_platform(dir: &Path) -> Option<&'static str> {
+    match DataFile::open(dir.join(Layout::VERE.data_file)) {
+        Err(OpenError::OtherPlatform { platform }) => Some(platform),
+        _ => None,
+    }
 }
 
 /// The disk version of the data file in `dir`, if it is newer than this crate knows.

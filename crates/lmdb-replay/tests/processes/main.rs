@@ -20,6 +20,7 @@ mod piers;
 mod play;
 #[cfg(target_os = "linux")]
 mod power;
+mod reloaded;
 mod salvage;
 #[cfg(target_os = "linux")]
 mod serf;

@@ -45,6 +45,29 @@ fn flat_log_of_a_newer_lmdb_is_not_corrupt() {
 }
 
 #[test]
+fn every_command_names_the_host_of_a_32_bit_file_and_no_loss() {
+    // A 32-bit build of LMDB wrote the file.
+    let foreign = include_bytes!("../../../lmdb-log/tests/golden/32-bit.mdb");
+    for (disk, file) in [
+        (DiskVersion::Flat, "data.mdb"),
+        (DiskVersion::Epochs, "data.mdb"),
+        (DiskVersion::Epochs, "0i0/data.mdb"),
+    ] {
+        let dir = scratch();
+        let [root, to] = ["pier", "new"].map(|name| dir.path().join(name));
+        make_pier(&root, disk, 5);
+        fs::write(root.join(".urb/log").join(file), foreign).unwrap();
+        let commands = ["info", "epochs", "verify", "dump", "stats", "play", "roll", "chop", "migrate"];
+        let commands = commands.map(|command| vec![command, text(&root)]);
+        for words in commands.into_iter().chain([vec!["salvage", text(&root), text(&to)]]) {
+            let (_, said) = outcome(&words);
+            assert!(said.contains("on a 32-bit little-endian host"), "{file} {words:?}: {said}");
+            assert!(!said.contains("is corrupt") && !said.contains("salvage"), "{file} {words:?}: {said}");
+        }
+    }
+}
+
+#[test]
 fn every_command_names_the_newer_version_and_no_loss() {
     let dir = scratch();
     let [known, root] = ["known", "pier"].map(|name| dir.path().join(name));

@@ -36,7 +36,7 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
             }
             TreeRecord::decode(inline)
         };
-        let values = Tree { table: tree.table.clone(), record, order, kind: TreeKind::Duplicates };
+        let values = Tree { record, order, kind: TreeKind::Duplicates, ..tree.clone() };
         let count = if flags & SUB_TREE == 0 {
             match inner_page(&values, inline, self.file.page_bytes()) {
                 Ok(count) => count,
@@ -77,9 +77,7 @@ pub(super) fn packed_leaf(tree: &Tree, task: &Task, page: &[u8]) -> Result<u64, 
     let ends = [0, count.saturating_sub(1)];
     let key = |at: usize| tree.order.sortable(value(page, at)).ok_or(PageProblem::Node { at });
     for at in ends {
-        if count > 0 && !is_within(&key(at)?) {
-            return Err(PageProblem::Order { at });
-        }
+        tree.check_order(count == 0 || is_within(&key(at)?), at)?;
     }
     Ok(count as u64)
 }
@@ -122,9 +120,7 @@ fn packed(tree: &Tree, page: &[u8]) -> Result<usize, PageProblem> {
     let mut previous = None;
     for (at, value) in iter::zip(0..count, page[PAGE_HEADER_BYTES..].chunks_exact(value_bytes)) {
         let key = tree.order.sortable(value).ok_or(PageProblem::Node { at })?;
-        if previous.as_ref().is_some_and(|previous| *previous >= key) {
-            return Err(PageProblem::Order { at });
-        }
+        tree.check_order(previous.as_ref().is_none_or(|previous| *previous < key), at)?;
         previous = Some(key);
     }
     Ok(count)

@@ -54,7 +54,7 @@ impl<R: ReadAt + ?Sized> Events<R> {
                 (self.cursor.next_number().unwrap_or(self.next).max(self.next).checked_add(1), 1)
             }
             ReadError::Io { .. } => (self.next.checked_add(self.step), self.step.saturating_mul(2)),
-            ReadError::Flags { .. } | ReadError::Changed => return false,
+            ReadError::Flags { .. } | ReadError::Changed | ReadError::NoIntegerKeys => return false,
         };
         let Some(next) = next else { return false };
         self.seek(next);

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use heed::EnvFlags;
 use samestep_lmdb_log::lock::{self, ProcessIds, WriteGuard};
-use samestep_lmdb_log::{DataFile, EpochWriter, Layout, MetaChoice, Pair, WriteOptions, structure};
+use samestep_lmdb_log::{
+    DataFile, EpochWriter, Layout, MetaChoice, PageProblem, Pair, WriteOptions, structure,
+};
 use samestep_test_support::lmdb::Lcg;
 use samestep_test_support::{child, size};
 
@@ -108,7 +110,10 @@ fn write_if_accepted(dir: &Path, bytes: Vec<u8>, guard: &WriteGuard) -> bool {
     }
     drop(writer);
     let after = DataFile::open(dir.join("data.mdb")).unwrap();
-    assert_eq!(structure::check(&after).unwrap().damages, []);
+    // The writer accepts keys out of order in a table that it does not change.
+    let [old, new] = [structure::check(&before).unwrap(), structure::check(&after).unwrap()];
+    assert_eq!((&new.damages, new.unordered_tables), (&old.damages, old.unordered_tables));
+    assert!(new.damages.iter().all(|damage| matches!(damage.problem, PageProblem::Order { .. })));
     let events: Vec<Pair> = after.pairs(after.table(b"events").unwrap().unwrap()).unwrap();
     assert!(events == expected, "the events differ");
     drop(open().unwrap());

@@ -134,6 +134,14 @@ pub enum Refusal {
         /// The newest version that this release knows.
         known: u8,
     },
+    /// LMDB wrote a data file on a host with another word size or byte order.
+    #[error("{}: LMDB wrote the file on a {platform} host, which this release does not support: `verify` prints the command that converts it", path.display())]
+    OtherPlatform {
+        /// The data file.
+        path: PathBuf,
+        /// The word size and the byte order, such as `32-bit little-endian`.
+        platform: &'static str,
+    },
     /// An event cannot be appended, because Vere would not write it.
     #[error("event {number} cannot be appended, because it has {what}")]
     BadEvent {

@@ -1,4 +1,4 @@
-//! Refuses logs of a newer version.
+//! Refuses logs in an unknown format.
 
 use std::path::Path;
 
@@ -7,9 +7,10 @@ use samestep_lmdb_log::Layout;
 use crate::links;
 use crate::vere::maintain::error::{MaintainError, Refusal};
 use crate::vere::maintain::step::at;
-use crate::vere::versions::{Newer, newer_in};
+use crate::vere::versions::{Newer, newer_in, other_platform};
 
-/// Fails if the log in `log_dir` or one of its epochs has a newer version than this crate knows.
+/// Fails if the log in `log_dir` or one of its epochs has a newer version than this crate knows, or the
+/// format of another kind of host.
 ///
 /// This crate could corrupt such a log, or miss some of its files. Also fails if a dangling link hides a version.
 pub(crate) fn refuse_unknown(log_dir: &Path) -> Result<(), MaintainError> {
@@ -18,6 +19,9 @@ pub(crate) fn refuse_unknown(log_dir: &Path) -> Result<(), MaintainError> {
     for dir in epochs.iter().map(|epoch| epoch.path.as_path()).chain([log_dir]) {
         if let Some(Newer { path, what, found, known }) = at(dir, newer_in(dir))? {
             return Err(Refusal::UnknownVersion { path, what, found, known }.into());
+        }
+        if let Some(platform) = other_platform(dir) {
+            return Err(Refusal::OtherPlatform { path: dir.join(Layout::VERE.data_file), platform }.into());
         }
     }
     Ok(())

@@ -6,10 +6,10 @@ use std::io;
 use std::path::Path;
 
 use samestep_lmdb_log::structure::{self, DamagedPage};
-use samestep_lmdb_log::{DataFile, OpenError, ReadError};
+use samestep_lmdb_log::{DataFile, Layout, OpenError, PageProblem, ReadError};
 
 use crate::vere::finding::Problem;
-use crate::vere::meta::MetaRecord;
+use crate::vere::meta::{MetaRecord, TABLE};
 use crate::vere::ranges::Ranges;
 use crate::vere::survey::{DataError, DataSurvey};
 use crate::vere::verify::collect::Position;
@@ -61,6 +61,20 @@ impl Check<'_> {
         }
         match survey {
             Err(DataError::Open(error)) => self.add(path, open_problem(error)),
+            // Vere has no comparator of its own, so the order of META is corruption.
+            Err(DataError::Read(ReadError::Damaged {
+                page,
+                problem: problem @ PageProblem::Order { .. },
+                lost,
+            })) if !lost.is_events && pages.iter().all(|(_, found)| found.page != *page) => {
+                let table = Some(TABLE.to_owned());
+                let found = DamagedPage { table, page: *page, problem: *problem, lost: *lost };
+                pages.push((self.findings.reserve(), found));
+            }
+            Err(DataError::Read(ReadError::NoIntegerKeys)) => {
+                self.add(path, Problem::NoIntegerKeys);
+                pages.retain_mut(|(_, page)| forget_keys(page));
+            }
             // Corrupt pages are reported later, when the lost events are known.
             Err(DataError::Read(ReadError::Damaged { page, .. })) => {
                 // A corrupt page in the table of names hides the table of events.
@@ -196,6 +210,17 @@ fn narrow(page: &mut DamagedPage, own: (u64, Option<u64>), read: Option<&Ranges>
     lost.first = missing.first();
     lost.last = lost.last.and(missing.last());
     false
+}
+
+/// Removes the conclusions from the keys of a table of events without integer keys. Returns whether the page is still
+/// corrupt.
+fn forget_keys(page: &mut DamagedPage) -> bool {
+    if page.table.as_deref() != Some(Layout::VERE.events_table) {
+        return true;
+    }
+    page.lost.first = None;
+    page.lost.last = None;
+    !matches!(page.problem, PageProblem::Order { .. })
 }
 
 fn open_problem(error: &OpenError) -> Problem {

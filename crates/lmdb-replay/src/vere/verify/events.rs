@@ -6,6 +6,7 @@ use crate::vere::event::{StoredEvent, zero_pages};
 use crate::vere::finding::Problem;
 use crate::vere::job::{Job, JobError};
 use crate::vere::ranges::Ranges;
+use crate::vere::survey::events_of;
 use crate::vere::verify::data_file::read_problem;
 use samestep_lmdb_log::DataFile;
 use samestep_lmdb_log::Layout;
@@ -47,10 +48,10 @@ impl Events {
         found: &mut dyn FnMut(Problem),
     ) {
         let table = file.table(Layout::VERE.events_table.as_bytes());
-        let mut events = match table.and_then(|table| table.map(|table| file.events(table)).transpose()) {
+        let mut events = match table.and_then(|table| table.map(|table| events_of(file, table)).transpose()) {
             Ok(Some(events)) => events,
-            // The check of the pages has already reported the corrupt page.
-            Ok(None) | Err(ReadError::Damaged { .. }) => return,
+            // The check of the pages has already reported the corrupt page, or the form of the keys.
+            Ok(None) | Err(ReadError::Damaged { .. } | ReadError::NoIntegerKeys) => return,
             Err(error) => return found(read_problem(&error)),
         };
         loop {

@@ -17,7 +17,7 @@ use crate::vere::start_points::{has_start, leads_to};
 use crate::vere::survey::{EpochSurvey, Survey};
 use crate::vere::verify::collect::Findings;
 use crate::vere::verify::data_file::Opened;
-use crate::vere::versions::{is_newer, newer_disk_version, newer_lmdb_version};
+use crate::vere::versions::{has_unknown_format, newer_disk_version, newer_lmdb_version, other_platform};
 
 mod collect;
 mod data_file;
@@ -108,7 +108,7 @@ fn check(
     let last = survey.last().unwrap_or(0);
     let identity = most_common_identity(pier, &survey);
     // A newer version may keep its events and states elsewhere, so the rules of the known ones do not apply.
-    let has_newer_epoch = survey.epochs.iter().any(|epoch| is_newer(&epoch.path));
+    let has_newer_epoch = survey.epochs.iter().any(|epoch| has_unknown_format(&epoch.path));
     let mut check = Check {
         findings: Findings::default(),
         events: 0,
@@ -118,7 +118,7 @@ fn check(
         identity,
         has_start: has_newer_epoch || has_start(pier.root(), &survey),
     };
-    if check.newer_disk(&pier.log_dir()) {
+    if check.unknown_format(&pier.log_dir()) {
         return Ok((survey, check.findings, 0));
     }
     check.names(pier, &survey)?;
@@ -128,7 +128,7 @@ fn check(
     match survey.disk {
         DiskVersion::Epochs => {
             check.epochs(pier, &survey);
-            if !survey.epochs.last().is_some_and(|newest| is_newer(&newest.path)) {
+            if !survey.epochs.last().is_some_and(|newest| has_unknown_format(&newest.path)) {
                 check.live_snapshot(pier, &survey);
             }
         }
@@ -163,11 +163,13 @@ impl Check<'_> {
         self.findings.add(path, problem);
     }
 
-    /// Adds a finding if the data file in `dir` has a newer disk or LMDB version, and returns whether it has.
-    fn newer_disk(&mut self, dir: &Path) -> bool {
+    /// Adds a finding if the data file in `dir` has a newer disk or LMDB version, or the format of another kind of host.
+    /// Returns whether it has.
+    fn unknown_format(&mut self, dir: &Path) -> bool {
         let lmdb = newer_lmdb_version(dir).map(|found| Problem::NewerLmdbVersion { found });
         let disk = || newer_disk_version(dir).map(|found| Problem::NewerDiskVersion { found });
-        let Some(problem) = lmdb.or_else(disk) else { return false };
+        let platform = || other_platform(dir).map(|platform| Problem::OtherPlatform { platform });
+        let Some(problem) = lmdb.or_else(disk).or_else(platform) else { return false };
         self.add(&dir.join(Layout::VERE.data_file), problem);
         true
     }
@@ -272,8 +274,8 @@ impl Check<'_> {
         }
         let mut before: Option<&EpochSurvey> = None;
         for (at, epoch) in survey.epochs.iter().enumerate() {
-            if is_newer(&epoch.path) {
-                if !self.newer_disk(&epoch.path) {
+            if has_unknown_format(&epoch.path) {
+                if !self.unknown_format(&epoch.path) {
                     let text = epoch.epoc.text().unwrap_or_default().to_owned();
                     self.add(&epoch.path, Problem::EpocUnknown { text });
                 }

@@ -12,6 +12,7 @@ use samestep_noun::{CueError, Noun};
 use crate::vere::event::{StoredEvent, zero_pages};
 use crate::vere::meta::MetaRecord;
 use crate::vere::ranges::Ranges;
+use crate::vere::survey::events_of;
 
 /// A data file and its events.
 pub(super) struct Source {
@@ -88,9 +89,18 @@ impl Source {
         };
         self.is_whole = true;
         let Some(table) = table else { return };
-        let Ok(mut events) = file.events(table) else {
-            (self.is_whole, self.has_certain_end) = (false, false);
-            return;
+        let mut events = match events_of(file, table) {
+            Ok(events) => events,
+            // The tree is not in the order of the events. A scan of its pages finds them, and the count is still right.
+            Err(ReadError::NoIntegerKeys) => {
+                self.is_whole = false;
+                self.claimed_last = Some(self.number.saturating_add(table.record.entries));
+                return;
+            }
+            Err(_) => {
+                (self.is_whole, self.has_certain_end) = (false, false);
+                return;
+            }
         };
         loop {
             match events.next_event() {
@@ -142,7 +152,7 @@ impl Source {
     pub(super) fn stream(&self, from: u64) -> Option<Stream> {
         let file = self.file.as_ref()?;
         let table = file.table(Layout::VERE.events_table.as_bytes()).ok()??;
-        let mut events = file.events(table).ok()?;
+        let mut events = events_of(file, table).ok()?;
         events.seek(from);
         let mut stream = Stream { events, head: None };
         stream.advance();
