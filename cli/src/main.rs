@@ -53,7 +53,11 @@ fn main() -> ExitCode {
         let causes: Vec<String> = std::iter::successors(Some(&*error), |error| (*error).source())
             .map(ToString::to_string)
             .collect();
-        causes.join(": ").lines().for_each(|line| terminal::note(&format!("error: {line}")));
+        for line in causes.join(": ").lines() {
+            // An indented line continues an error with text to copy.
+            let prefix = if line.starts_with("  ") { "" } else { "error: " };
+            terminal::note(&format!("{prefix}{line}"));
+        }
         2
     }))
 }

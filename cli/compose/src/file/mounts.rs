@@ -61,7 +61,7 @@ impl<'a> Mounts<'a> {
             for item in service.list_of(section)? {
                 let request = match section {
                     "volumes" if item.is_map() => self.long_volume(item),
-                    "volumes" => short_volume(item),
+                    "volumes" => short_volume(self.context, item),
                     "tmpfs" => tmpfs(item),
                     "configs" => self.file(item, "/"),
                     _ => self.file(item, "/run/secrets"),
@@ -198,7 +198,7 @@ impl<'a> Mounts<'a> {
     }
 }
 
-fn short_volume(item: &Node) -> Result<Request<'_>> {
+fn short_volume<'a>(context: &Context, item: &'a Node) -> Result<Request<'a>> {
     let (source, path, options) = match *item.text()?.splitn(4, ':').collect::<Vec<_>>() {
         [path] => ("", path, ""),
         [source, path] if !source.is_empty() => (source, path, ""),
@@ -212,12 +212,14 @@ fn short_volume(item: &Node) -> Result<Request<'_>> {
             "ro" | "rw" => is_read_only = option == "ro",
             "z" | "Z" | "cached" | "delegated" | "consistent" | "shared" | "rshared" | "slave" | "rslave"
             | "private" | "rprivate" => {}
-            _ => {
-                return Err(item.at.error(format!(
-                    "the mount option {} is not supported; use `ro` or `rw`",
+            "nocopy" => return Err(item.at.error("the mount option `nocopy` is not supported; remove it")),
+            _ => context.warn(
+                &item.at,
+                format!(
+                    "the unknown mount option {} is ignored, as in Docker Compose; use `ro` or `rw`",
                     quote(option)
-                )));
-            }
+                ),
+            ),
         }
     }
     let kind = if source.starts_with(['.', '/', '~']) { Kind::Bind } else { Kind::Volume };

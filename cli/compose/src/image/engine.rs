@@ -8,6 +8,7 @@ use std::process::{Command, ExitStatus, Stdio};
 
 use rustix::fs::Access;
 
+use super::advice::{Remedy, Target};
 use super::budget::Budget;
 use super::cache::Cache;
 use super::digest::Digest;
@@ -38,16 +39,11 @@ impl<'a> StoredImage<'a> {
                 Err(answer) => answers.push(format!("`{engine} image inspect` failed: {answer}")),
             }
         }
-        let command = match (first_engine, has_build) {
-            (Some(engine), true) => format!("{engine} compose build"),
-            (Some(engine), false) => format!("{engine} pull --platform linux/amd64 {name}"),
-            (None, true) => reference::command_to_save(name, Path::new("image.tar"), true),
-            (None, false) => format!("skopeo copy docker://{name} docker-archive:image.tar"),
+        let (why, target) = match first_engine {
+            Some(engine) => (answers.join("; "), Target::Engine(engine)),
+            None => ("neither docker nor podman is in PATH".to_owned(), Target::NewArchive),
         };
-        Err(match first_engine {
-            Some(_) => Cause::NotStored { answers: answers.join("; "), command },
-            None => Cause::NoEngine { name: name.to_owned(), command },
-        })
+        Err(Cause::Missing { why, remedy: Box::new(Remedy { name: name.to_owned(), has_build, target }) })
     }
 
     /// Saves by id, because the tag may have moved. The archive comes through a pipe, so that the limits apply.

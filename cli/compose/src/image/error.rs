@@ -3,7 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Its message is one escaped line, with the cause and the next step.
+use super::advice::Remedy;
+
+/// Its message is one escaped line, with the cause. Unless the image is missing, the next step follows.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", about_image(name, &cause.to_string()))]
 pub(crate) struct ImageError {
@@ -17,15 +19,9 @@ pub(super) enum Cause {
     Name,
     #[error("{path} does not exist; make it with `{command}`")]
     NoArchive { path: PathBuf, command: String },
-    #[error(
-        "neither docker nor podman is in PATH; make an archive with `{command}`, and add \
-         `x-samestep: {{images: {{\"{name}\": image.tar}}}}` to the Compose file"
-    )]
-    NoEngine { name: String, command: String },
-    #[error(
-        "{answers}; if the image is missing, run `{command}`, or name an archive in `images` of `x-samestep`"
-    )]
-    NotStored { answers: String, command: String },
+    /// The next step is in the [`Advice`](super::Advice) for all missing images.
+    #[error("{why}")]
+    Missing { why: String, remedy: Box<Remedy> },
     #[error("`{engine} save` failed: {answer}; fix that, or name an archive in `images` of `x-samestep`")]
     Save { engine: &'static str, answer: String },
     #[error(
@@ -97,8 +93,12 @@ pub(super) fn check_limit(value: impl TryInto<usize>, limit: usize, unit: &'stat
 
 /// Returns a line that is safe for a terminal.
 pub(super) fn about_image(name: &str, text: &str) -> String {
+    escape(&format!("image {}: {text}", shorten(name)))
+}
+
+pub(super) fn escape(text: &str) -> String {
     let mut line = String::new();
-    for character in format!("image {}: {text}", shorten(name)).chars() {
+    for character in text.chars() {
         match character {
             '"' | '\'' | '\\' => line.push(character),
             _ => line.extend(character.escape_debug()),

@@ -3,6 +3,7 @@
 //! Layers are applied to a tree in memory, and only the finished tree is written. So the machine never follows a link of
 //! an image. The unpacked files belong to the caller; `proc/owners` records their true owners and modes.
 
+mod advice;
 mod archive;
 mod budget;
 mod cache;
@@ -26,6 +27,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+pub(crate) use self::advice::Advice;
 use self::archive::Archive;
 use self::budget::Budget;
 use self::cache::Cache;
@@ -94,9 +96,7 @@ pub(crate) fn find(request: &Request) -> Result<(), ImageError> {
 fn open_archive(request: &Request, location: &Location) -> Result<File, Cause> {
     let path = &location.path;
     archive::open_regular(path).map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => {
-            Cause::NoArchive { path: path.clone(), command: location.command_to_make(request) }
-        }
+        io::ErrorKind::NotFound => location.missing(request),
         _ => Cause::from(error).within(path),
     })
 }

@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use super::Request;
+use super::advice::{Remedy, Target};
+use super::error::Cause;
 
 /// An image in an archive or a layout.
 pub(super) struct Location {
@@ -41,14 +43,30 @@ impl Location {
         is_path.then(|| locate(Path::new(name), None, None))
     }
 
-    pub(super) fn command_to_make(&self, request: &Request) -> String {
-        if self.selector.is_oci() {
-            let tag = self.selector.name.as_deref().unwrap_or("latest");
-            let target =
-                format!("{}{}:{tag}", self.selector.transport.unwrap_or_default(), self.path.display());
-            return format!("skopeo copy docker-daemon:NAME:TAG {}", quote(&target));
-        }
-        command_to_save(self.selector.name.as_deref().unwrap_or("NAME"), &self.path, request.has_build)
+    /// The error for a path that does not exist.
+    pub(super) fn missing(&self, request: &Request) -> Cause {
+        let path = self.path.clone();
+        let command = match self.selector.name.as_deref() {
+            tag if self.selector.is_oci() => {
+                let transport = self.selector.transport.unwrap_or_default();
+                let target = format!("{transport}{}:{}", path.display(), tag.unwrap_or("latest"));
+                format!("skopeo copy docker-daemon:NAME:TAG {}", quote(&target))
+            }
+            Some(name) if !name.starts_with('@') => {
+                let why = format!("{} does not exist", path.display());
+                let remedy = Remedy {
+                    name: name.to_owned(),
+                    has_build: request.has_build,
+                    target: Target::Archive(path),
+                };
+                return Cause::Missing { why, remedy: Box::new(remedy) };
+            }
+            _ => {
+                let build = if request.has_build { "docker compose build && " } else { "" };
+                format!("{build}docker save --output {} NAME", quote(&path.to_string_lossy()))
+            }
+        };
+        Cause::NoArchive { path, command }
     }
 }
 
@@ -56,11 +74,6 @@ impl Selector {
     pub(super) fn is_oci(&self) -> bool {
         self.transport.is_some_and(|transport| transport.starts_with("oci"))
     }
-}
-
-pub(super) fn command_to_save(name: &str, path: &Path, has_build: bool) -> String {
-    let build = if has_build { "docker compose build && " } else { "" };
-    format!("{build}docker save --output {} {}", quote(&path.to_string_lossy()), quote(name))
 }
 
 /// Returns the repository and the tag. The prefixes that Docker and Podman add to a short name are removed.
@@ -77,6 +90,6 @@ pub(super) fn is_plain(text: &str) -> bool {
     text.chars().all(|character| character.is_ascii_alphanumeric() || "._-/:@".contains(character))
 }
 
-fn quote(text: &str) -> String {
+pub(super) fn quote(text: &str) -> String {
     if is_plain(text) { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }

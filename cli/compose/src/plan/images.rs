@@ -6,19 +6,30 @@ use std::path::PathBuf;
 use super::problems::Problems;
 use super::{Result, in_service};
 use crate::file::{File, Service};
-use crate::image::{self, Image, Request};
+use crate::image::{self, Advice, Image, Request};
 
 type Variables = BTreeMap<String, String>;
 
 /// The images that are loaded so far, by their names and archives.
 pub(super) type Cache = BTreeMap<(String, Option<PathBuf>), Image>;
 
-/// Adds an error for each image that is missing. This is quick, because it unpacks none.
-pub(super) fn find_all(file: &File, variables: &Variables, cache: &Cache, problems: &mut Problems) {
-    for (service, request) in
-        requests(file, variables).into_iter().filter(|(_, it)| !cache.contains_key(&key(it)))
-    {
-        problems.recover(image::find(&request).map_err(|error| in_service(service)(error.into())));
+/// Adds an error for each image that `file` or a later version of it misses, and then the advice for all of them. This is
+/// quick, because it unpacks none.
+pub(super) fn find_all(
+    file: &File,
+    later_files: &[File],
+    variables: &Variables,
+    cache: &Cache,
+    problems: &mut Problems,
+) {
+    let mut advice = Advice::default();
+    let requests = [file].into_iter().chain(later_files).flat_map(|file| requests(file, variables));
+    for (service, request) in requests.filter(|(_, it)| !cache.contains_key(&key(it))) {
+        let found = image::find(&request).inspect_err(|error| advice.add(error));
+        problems.recover(found.map_err(|error| in_service(service)(error.into())));
+    }
+    if let Some(text) = advice.text(&file.directory, file.settings.images.values()) {
+        problems.recover::<()>(Err(text.into()));
     }
 }
 

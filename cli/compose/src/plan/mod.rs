@@ -93,9 +93,7 @@ impl Loader<'_> {
         };
         warnings(&file).for_each(|warning| (self.print)(&format!("warning: {warning}")));
         let later_files = later_versions(&file);
-        for file in [&file].into_iter().chain(&later_files) {
-            images::find_all(file, self.variables, &self.images, &mut problems);
-        }
+        images::find_all(&file, &later_files, self.variables, &self.images, &mut problems);
         problems.check()?;
         samestep_guest::check_support()?;
 

@@ -34,7 +34,7 @@ fn bad_keys_of_a_service_are_refused() {
         ("post_start: [{user: u}]", "`command` is missing"),
         ("volumes: [v:/v]", "top-level `volumes`"),
         ("volumes: [./v:/v/..]", "cannot mount"),
-        ("volumes: [./v:/v:r0]", "mount option"),
+        ("volumes: [./v:/v:nocopy]", "mount option"),
         ("volumes: [./docker.sock:/s]", "Docker's socket"),
         ("tmpfs: /v\nvolumes: [/v]", "also mounted at c.yaml:6"),
         ("networks: [n]", "top-level `networks`"),

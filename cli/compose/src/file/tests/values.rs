@@ -156,6 +156,7 @@ fn only_noticeable_differences_warn() {
         ("environment: {A: 1.10}", "c.yaml:5: Compose reads `1.10` as `1.1`"),
         ("privileged: true", "c.yaml:5: `privileged` only allows io_uring"),
         ("security_opt: [no-new-privileges]", "c.yaml:5: `security_opt` is ignored, except"),
+        ("volumes: [./v:/v:roz]", "c.yaml:5: the unknown mount option `roz` is ignored"),
         ("extra_hosts: [h:host-gateway]", "cannot reach the machine"),
         ("networks: [n]", "`a` and `b` share no network"),
     ] {

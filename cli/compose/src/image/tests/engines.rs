@@ -4,7 +4,7 @@ use std::process::Command;
 
 use super::*;
 
-fn mock(fixture: &mut Fixture, engine: &str, inspect: &str, save: &str) {
+pub(super) fn mock(fixture: &mut Fixture, engine: &str, inspect: &str, save: &str) {
     let prologue = "#!/bin/sh\ncd \"$PATH\"\necho \"$*\" >>calls";
     fixture.write("script", format!("{prologue}\nif [ $1 = save ]; then {save}; else {inspect}; fi\n"));
     // If this process wrote the executable, another test's fork could cause `ETXTBSY`.
@@ -46,16 +46,11 @@ fn podman_is_tried_after_docker() {
 }
 
 #[test]
-fn a_missing_image_gets_its_command() {
+fn a_missing_image_gets_the_answer_of_the_engine() {
     let mut fixture = Fixture::new(&[]);
-    fixture.refuses("app:1", "`skopeo copy docker://app:1 docker-archive:image.tar`");
+    fixture.refuses("app:1", "neither docker nor podman is in PATH");
     mock(&mut fixture, "docker", "echo No such image >&2; exit 1", "exit 1");
-    fixture.refuses(
-        "app:1",
-        "No such image; if the image is missing, run `docker pull --platform linux/amd64 app:1`, or name an archive \
-         in `images` of `x-samestep`",
-    );
-    refuses(&Request { has_build: true, ..fixture.request("app") }, "`docker compose build`");
+    fixture.refuses("app:1", "`docker image inspect` failed: No such image");
     for name in ["", "--help", "a b"] {
         fixture.refuses(name, "no name of an image");
     }

@@ -1,5 +1,6 @@
 //! Builders of images, for the tests in the modules below.
 
+mod advice;
 mod caching;
 mod engines;
 mod formats;
