@@ -54,7 +54,6 @@ struct Node {
     name: String,
     parent: Option<u32>,
     is_group: bool,
-    children: Vec<u32>,
     shares: u32,
     latency: Option<Duration>,
     virtual_ns: u128,
@@ -64,8 +63,8 @@ struct Node {
     /// Whether the parent counts this node as active: it had a ready task when it was last
     /// [settled](RunQueues::settle), or got one since.
     is_active: bool,
-    /// Of a group: number of active children.
-    active_children: u32,
+    /// Of a group: its active children. A turn visits only these, because queues are never removed.
+    active_children: Vec<u32>,
     ready: Rc<ReadyList>,
     run_ns: u64,
     polls: u64,
@@ -122,7 +121,6 @@ impl RunQueues {
             ready.sample_delays(every);
         }
         tree.nodes.push(Node::new(name, Some(parent), shares.max(1), latency, ready));
-        tree.nodes[parent as usize].children.push(index);
         index
     }
 
@@ -240,9 +238,7 @@ impl RunQueues {
 
     /// The shortest such time among the queues with ready tasks, except the queue `but`.
     pub(crate) fn most_urgent(&self, but: u32) -> Option<Duration> {
-        let tree = self.tree.borrow();
-        let others = (0..).zip(&tree.nodes).filter(|(index, node)| *index != but && !node.ready.is_empty());
-        others.filter_map(|(_, node)| node.latency).min()
+        self.tree.borrow().most_urgent(ROOT_GROUP, but)
     }
 
     /// Returns a queue and its groups with their shares, from the inside out, without the root.
@@ -353,8 +349,8 @@ impl Tree {
         let mut index = queue;
         while let Some(parent) = self.nodes[index as usize].parent {
             let group = &mut self.nodes[parent as usize];
-            let (floor_ns, was_idle) = (group.floor_ns, group.active_children == 0);
-            group.active_children += 1;
+            let (floor_ns, was_idle) = (group.floor_ns, group.active_children.is_empty());
+            group.active_children.push(index);
             let node = &mut self.nodes[index as usize];
             node.is_active = true;
             node.virtual_ns = node.virtual_ns.max(floor_ns);
@@ -372,19 +368,25 @@ impl Tree {
         while let Some(parent) = self.nodes[index as usize].parent {
             self.nodes[index as usize].is_active = false;
             let group = &mut self.nodes[parent as usize];
-            group.active_children -= 1;
-            if group.active_children > 0 {
+            group.active_children.retain(|child| *child != index);
+            if !group.active_children.is_empty() {
                 return;
             }
             index = parent;
         }
     }
 
+    /// The shortest latency among the queues with ready tasks in and below the node `index`.
+    fn most_urgent(&self, index: u32, but: u32) -> Option<Duration> {
+        let node = &self.nodes[index as usize];
+        let own = node.latency.filter(|_| index != but && !node.ready.is_empty());
+        node.active_children.iter().filter_map(|child| self.most_urgent(*child, but)).chain(own).min()
+    }
+
     /// Returns the active child of a group with the least virtual time.
     fn least_served(&self, group: u32) -> Option<u32> {
-        let children = self.nodes[group as usize].children.iter().copied();
-        let runnable = children.filter(|child| self.nodes[*child as usize].is_active);
-        runnable.min_by_key(|child| self.nodes[*child as usize].virtual_ns)
+        let children = self.nodes[group as usize].active_children.iter().copied();
+        children.min_by_key(|child| (self.nodes[*child as usize].virtual_ns, *child))
     }
 }
 
@@ -400,13 +402,12 @@ impl Node {
             name: name.to_owned(),
             parent,
             is_group: false,
-            children: Vec::new(),
             shares,
             latency,
             virtual_ns: 0,
             floor_ns: 0,
             is_active: false,
-            active_children: 0,
+            active_children: Vec::new(),
             ready,
             run_ns: 0,
             polls: 0,

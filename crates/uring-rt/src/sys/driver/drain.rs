@@ -33,11 +33,10 @@ impl Driver {
             if waited >= timeout {
                 break;
             }
-            // Cancel again now and then: an operation that began when another ended may have missed the first request.
-            let should_cancel = cancelled_at.is_none_or(|asked| now.saturating_sub(asked) >= DRAIN_STEP);
-            if should_cancel {
-                cancelled_at = Some(now);
-            }
+            // An operation that began when another ended may have missed the first request. But the kernel's work for a
+            // request grows with the square of the operations, so it is repeated only after a step without progress.
+            let should_cancel =
+                cancelled_at.is_none_or(|asked| now.saturating_sub(asked.max(moved_at)) >= DRAIN_STEP);
             let before = self.in_flight();
             for index in 0..self.rings.len() {
                 if self.rings[index].in_flight == 0 {
@@ -56,6 +55,9 @@ impl Driver {
                     // The ring is closed, so its operations have no more completions.
                     moved_at = Duration::ZERO;
                 }
+            }
+            if should_cancel {
+                cancelled_at = Some(monotonic());
             }
             if self.in_flight() < before {
                 moved_at = monotonic();
