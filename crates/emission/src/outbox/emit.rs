@@ -64,13 +64,13 @@ impl Outbox {
         self.check_len(payload)?;
         Ok(match target {
             Target::Subscription(subscription) => {
-                let pressure = self.check_limits(&[subscription], payload.len() as u64)?;
+                let pressure = self.check_limits(target, &[subscription], payload.len() as u64)?;
                 let event = self.accept(commit, [0, subscription.get()], origin, payload);
                 Applied::Emitted { subscription, seq: self.push(subscription, event, pressure) }
             }
             Target::Topic(fingerprint) => {
                 let ids = self.subscribers(fingerprint);
-                let pressure = self.check_limits(&ids, payload.len() as u64)?;
+                let pressure = self.check_limits(target, &ids, payload.len() as u64)?;
                 let event = self.accept(commit, [1, fingerprint.get()], origin, payload);
                 if self.is_upgraded() {
                     self.shared.insert(commit, payload.len() as u64, ids.len() as u64);
@@ -126,8 +126,13 @@ impl Outbox {
     }
 
     /// Checks whether an event of `bytes` fits into all of `ids`, and whether the total limits are reached. Changes
-    /// nothing.
-    fn check_limits(&self, ids: &[SubscriptionId], bytes: u64) -> Result<Pressure, Rejected> {
+    /// no state. `ids` are those of `target`.
+    fn check_limits(
+        &mut self,
+        target: Target,
+        ids: &[SubscriptionId],
+        bytes: u64,
+    ) -> Result<Pressure, Rejected> {
         let limits = &self.limits;
         for &subscription in ids {
             let state = self.at(subscription)?;
@@ -163,8 +168,13 @@ impl Outbox {
         // Shared payloads may stay, so the sum is an upper bound. The exact amount takes a scan of the backlogs.
         self.check_totals(entries, after(yielding.iter().map(|state| state.bytes).sum()))?;
         if self.shared.saved_bytes() > 0 && after(0) > limits.bytes_max {
-            let freed = self.freed_bytes(yielding.iter().flat_map(|state| state.payloads()));
-            self.check_totals(entries, after(freed))?;
+            let topic = if let Target::Topic(topic) = target { Some(topic) } else { None };
+            let known = topic.and_then(|topic| self.freeable.get(&topic).copied());
+            let freed =
+                known.unwrap_or_else(|| self.freed_bytes(yielding.iter().flat_map(|state| state.payloads())));
+            let checked = self.check_totals(entries, after(freed));
+            self.freeable.extend(topic.zip(Some(freed)));
+            checked?;
         }
         Ok(Pressure::Global)
     }
