@@ -8,11 +8,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use samestep_emission::backlog::{self, Token};
 use samestep_wal::{Index, ReadError};
-use tokio::task::JoinHandle;
+use tokio::sync::oneshot;
 
 use super::Outbox;
 use crate::error::Error;
 use crate::event::Event;
+use crate::store::positions::Found;
 
 /// The events of one topic in a part of the log.
 #[derive(Debug)]
@@ -37,7 +38,7 @@ impl Outbox {
         let replicas = self.0.node.as_ref().map(|node| node.replicas.clone());
         async move {
             let local = range.clone();
-            let read = runtime.spawn_blocking(move || reader.read(local, READ_BYTES));
+            let read = reader.spawn(&runtime, move |reader| reader.read(local, READ_BYTES));
             let records = read.await.unwrap_or(Err(ReadError::Closed));
             #[cfg(feature = "openraft")]
             if let (Err(ReadError::Corrupt(_)), Some(replicas)) = (&records, replicas) {
@@ -47,30 +48,42 @@ impl Outbox {
         }
     }
 
-    /// Finds the events of `topic` at the start of `range`, in a task.
+    /// Finds the events of `topic` at the start of `range`, in the background.
     pub(super) fn start_scan(
         &self,
         topic: &Arc<str>,
         range: Range<Index>,
-    ) -> JoinHandle<Result<Chunk, Error>> {
-        let topic = Arc::clone(topic);
-        #[cfg(feature = "openraft")]
-        if self.0.node.is_some() {
-            let (first, records) = (range.start, self.read(range));
-            return self.0.runtime.spawn(async move { decode(&topic, first, records.await) });
-        }
+    ) -> oneshot::Receiver<Result<Chunk, Error>> {
+        let (topic, first) = (Arc::clone(topic), range.start);
         // This needs no task, so it also works while the runtime that opened the outbox is idle.
-        let reader = self.0.reader.clone();
-        self.0.runtime.spawn_blocking(move || decode(&topic, range.start, reader.read(range, READ_BYTES)))
+        #[cfg(feature = "openraft")]
+        let (own, reread) = (Arc::clone(&topic), self.0.node.is_some().then(|| self.read(range.clone())));
+        let scan = self.0.reader.spawn(&self.0.runtime, move |reader| {
+            decode(&topic, first, reader.read_topic(&topic, range, READ_BYTES))
+        });
+        #[cfg(feature = "openraft")]
+        if let Some(reread) = reread {
+            let (sender, receiver) = oneshot::channel();
+            self.0.runtime.spawn(async move {
+                let _may_have_left = sender.send(match scan.await.unwrap_or(Err(Error::Closed)) {
+                    Ok(Chunk { corruption: Some(_), .. }) => {
+                        decode(&own, first, reread.await.map(|all| Found::all(first, all)))
+                    }
+                    chunk => chunk,
+                });
+            });
+            return receiver;
+        }
+        scan
     }
 }
 
 /// Finds the events of `topic` among the `records` from `first` on.
-fn decode(topic: &Arc<str>, first: Index, records: Result<Vec<Bytes>, ReadError>) -> Result<Chunk, Error> {
+fn decode(topic: &Arc<str>, first: Index, records: Result<Found, ReadError>) -> Result<Chunk, Error> {
     let mut chunk = Chunk { events: VecDeque::new(), start: None, end: first, corruption: None };
     let after = |index: Index| Index::new(index.get() + 1);
-    let records = match records {
-        Ok(records) => records,
+    let Found { records, end } = match records {
+        Ok(found) => found,
         Err(ReadError::Pruned { first }) => return Ok(Chunk { end: first, ..chunk }),
         Err(error @ ReadError::Corrupt(_)) => {
             return Ok(Chunk { end: after(first), corruption: Some(Error::log(error)), ..chunk });
@@ -79,16 +92,15 @@ fn decode(topic: &Arc<str>, first: Index, records: Result<Vec<Bytes>, ReadError>
         Err(error) => return Err(Error::log(error)),
     };
     let path = Path::new("events");
-    for record in &records {
-        let index = chunk.end;
+    for (index, record) in records {
         if record.is_empty() {
             // The next event of the topic resets the consumer's error, so a hole must begin its chunk.
             if !chunk.events.is_empty() {
-                break;
+                return Ok(Chunk { end: index, ..chunk });
             }
             let problem = format!("record {index} was corrupt before the restore; skip the corrupt events");
             chunk.corruption = Some(Error::Unusable { path: path.into(), problem });
-        } else if let Some(event) = backlog::Event::decode(index, record)
+        } else if let Some(event) = backlog::Event::decode(index, &record)
             .map_err(|error| Error::corrupt(path, error))?
             .filter(|event| event.topic == &**topic)
         {
@@ -97,9 +109,8 @@ fn decode(topic: &Arc<str>, first: Index, records: Result<Vec<Bytes>, ReadError>
             let payload = Bytes::copy_from_slice(event.payload);
             chunk.events.push_back(Event { payload, token: event.token, topic: Arc::clone(topic) });
         }
-        chunk.end = after(index);
     }
-    Ok(chunk)
+    Ok(Chunk { end, ..chunk })
 }
 
 const READ_BYTES: u64 = 256 << 10;

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use futures_core::Stream;
 use samestep_emission::backlog::Refusal;
 use samestep_wal::Index;
-use tokio::task::JoinHandle;
+use tokio::sync::oneshot;
 
 use super::Outbox;
 use super::scan::Chunk;
@@ -36,7 +36,7 @@ pub struct Subscription {
     /// The events after that one and after `buffer` are not before this entry.
     read_from: Index,
     buffer: VecDeque<Event>,
-    read: Option<JoinHandle<Result<Chunk, Error>>>,
+    read: Option<oneshot::Receiver<Result<Chunk, Error>>>,
     /// A corrupt record was skipped since the last event. A gap in the sequence numbers shows that it was of this
     /// topic.
     corruption: Option<Error>,
@@ -101,7 +101,11 @@ impl Subscription {
                     self.read_from = self.read_from.max(start.unwrap_or(self.read_from));
                     (published, end)
                 }
-                Next::Wait => return Poll::Pending,
+                Next::Wait => {
+                    // A subscriber that has caught up may wait for long.
+                    self.buffer = VecDeque::new();
+                    return Poll::Pending;
+                }
                 Next::End(error) => return Poll::Ready(Err(error)),
             };
             let seq = self.seq;

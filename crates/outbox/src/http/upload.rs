@@ -29,17 +29,23 @@ impl Uploads {
     /// Reads `body`. A large one first waits for memory for all of it, so that uploads cannot deadlock each other.
     pub(super) async fn read(&self, body: Body, bytes_max: usize) -> Result<Upload, Failure> {
         let announced = body.size_hint().upper().and_then(|bytes| usize::try_from(bytes).ok());
-        let expected = announced.unwrap_or(bytes_max).min(bytes_max);
+        let too_large = || {
+            Failure(StatusCode::PAYLOAD_TOO_LARGE, format!("the body exceeds the limit of {bytes_max} bytes"))
+        };
+        let expected = announced.unwrap_or(bytes_max);
+        if expected > bytes_max {
+            // Many clients read no answer before they have sent their body, and a close would reset their connection.
+            let rest = body.into_data_stream().take_while(|chunk| std::future::ready(chunk.is_ok()));
+            tokio::spawn(timeout(PATIENCE_WHEN_FULL, rest.count()));
+            return Err(too_large());
+        }
         let (mut chunks, mut bytes, mut permit) = (body.into_data_stream(), Vec::new(), None);
         // The time and the length at the last progress.
         let mut progress = (Instant::now(), 0);
         loop {
             match timeout(PATIENCE_WHEN_FULL, chunks.next()).await {
                 Ok(None) => return Ok(Upload { bytes: bytes.into(), _permit: permit }),
-                Ok(Some(Ok(chunk))) if bytes.len() + chunk.len() > bytes_max => {
-                    let problem = format!("the body exceeds the limit of {bytes_max} bytes");
-                    return Err(Failure(StatusCode::PAYLOAD_TOO_LARGE, problem));
-                }
+                Ok(Some(Ok(chunk))) if bytes.len() + chunk.len() > bytes_max => return Err(too_large()),
                 Ok(Some(Ok(chunk))) => bytes.extend_from_slice(&chunk),
                 Ok(Some(Err(_))) => {
                     return Err(Failure(

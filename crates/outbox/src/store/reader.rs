@@ -7,7 +7,11 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use samestep_wal::{Index, ReadError, Wal};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 
+use super::positions::{Found, Positions};
+use super::read_pool::ReadPool;
 use super::repairs::Repairs;
 use crate::error::Error;
 
@@ -18,6 +22,8 @@ pub(crate) struct Reader {
     corrupt: Arc<Mutex<BTreeSet<Index>>>,
     repairs: Arc<Mutex<Repairs>>,
     turns: Arc<Turns>,
+    pool: ReadPool,
+    positions: Arc<Positions>,
 }
 
 /// Bounds the number of concurrent reads, because each opens files.
@@ -32,7 +38,14 @@ struct Turn<'a>(&'a Turns);
 impl Reader {
     pub(super) fn open(directory: &Path, wal: Wal) -> Result<Self, Error> {
         let repairs = Arc::new(Mutex::new(Repairs::open(directory, wal.log_id())?));
-        Ok(Self { wal, corrupt: Arc::default(), repairs, turns: Arc::default() })
+        Ok(Self {
+            wal,
+            corrupt: Arc::default(),
+            repairs,
+            turns: Arc::default(),
+            pool: ReadPool::default(),
+            positions: Arc::default(),
+        })
     }
 
     /// Fails in a forked child, which lacks the store's thread and would wait for it forever.
@@ -57,6 +70,26 @@ impl Reader {
             records.push(record);
         }
         Ok(records)
+    }
+
+    /// Like [`Self::read`], but may omit the records that are no events of `topic`.
+    pub(crate) fn read_topic(
+        &self,
+        topic: &str,
+        range: Range<Index>,
+        bytes_max: u64,
+    ) -> Result<Found, ReadError> {
+        self.positions.find(topic, range, bytes_max, |range, bytes_max| self.read(range, bytes_max))
+    }
+
+    /// Runs `read` on a thread that may block.
+    pub(crate) fn spawn<T: Send + 'static>(
+        &self,
+        runtime: &Handle,
+        read: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        let reader = self.clone();
+        self.pool.spawn(runtime, move || read(&reader))
     }
 
     pub(super) fn read_one(&self, index: Index) -> Result<Bytes, ReadError> {
@@ -100,6 +133,7 @@ impl Reader {
 
     /// Notes that the log is pruned below `first`.
     pub(super) fn forget_below(&self, first: Index) {
+        self.positions.forget_below(first);
         lock(&self.repairs).forget_below(first);
         lock(&self.corrupt).retain(|index| *index >= first);
     }
@@ -124,11 +158,11 @@ impl Drop for Turn<'_> {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-const READS_MAX: usize = 8;
+pub(super) const READS_MAX: usize = 8;
 const SINGLE_READS_MAX: usize = 256;
 
 #[cfg(test)]

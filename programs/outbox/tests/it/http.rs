@@ -168,3 +168,13 @@ fn an_event_stream_forbids_proxies_to_buffer_it() {
     let mut head = BufReader::new(stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty());
     assert!(head.any(|line| line == "x-accel-buffering: no"));
 }
+
+#[test]
+fn a_body_that_is_announced_too_large_is_refused_before_it_arrives() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_server, client) = start_alone(directory.path());
+    let mut stream = TcpStream::connect(&client.servers[0]).unwrap();
+    write!(stream, "{PUBLISH} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1048577\r\n\r\n").unwrap();
+    let line = BufReader::new(stream).lines().next().unwrap().unwrap();
+    assert!(line.contains("413"), "{line}");
+}
