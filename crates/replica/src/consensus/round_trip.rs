@@ -15,7 +15,9 @@ pub(super) fn check<M: Machine>(machine: &M, index: u64) -> Result<(), Error> {
         if bytes > BYTES_MAX {
             return Ok(());
         }
-        part.iter().for_each(|byte| counts[usize::from(*byte)] += 1);
+        for byte in &part {
+            counts[usize::from(*byte)] += 1;
+        }
         copy.restore(&part).map_err(fail)?;
     }
     copy.snapshot().flatten().for_each(|byte| counts[usize::from(byte)] -= 1);

@@ -98,7 +98,10 @@ fn a_stuck_watcher_stops_no_write_and_learns_of_each_lost_event() {
             while next < 100 {
                 match watch.next().await {
                     Ok(event) => {
-                        assert_eq!(u64::from(event[0]), std::mem::replace(&mut next, u64::from(event[0]) + 1))
+                        assert_eq!(
+                            u64::from(event[0]),
+                            std::mem::replace(&mut next, u64::from(event[0]) + 1)
+                        );
                     }
                     Err(WatchError::Lost { events }) => (next, lost) = (next + events, lost + events),
                     Err(error) => panic!("{error}"),
