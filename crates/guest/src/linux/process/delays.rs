@@ -5,10 +5,7 @@
 
 use std::time::Duration;
 
-use samestep_provider_traits::simulator::{
-    CALL_SITE_THREADS, FIRST_CALL_SITE, FIRST_CLOCK_SITE, FIRST_OVERSLEEP_SITE, FIRST_RESUME_SITE,
-    FIRST_WAKE_SITE,
-};
+use samestep_provider_traits::simulator::{CodeSite, ThreadPoint};
 
 use super::{current, question, recorded_stack, report, stall, wakes, with, with_kernel};
 use crate::linux::kernel::ThreadId;
@@ -190,23 +187,21 @@ fn mode_of(site: u32) -> SiteMode {
     })
 }
 
-/// Replay lines have these numbers. The same call of two threads has close ones.
 pub(super) fn site_of(kind: HitKind, thread: ThreadId) -> u32 {
-    let row = match kind {
+    let point = match kind {
         HitKind::Access | HitKind::Split => unreachable!("the site of a breakpoint must follow its offset"),
-        HitKind::Atomic(context) => return FIRST_CALL_SITE - ATOMIC_SITES + context % ATOMIC_SITES,
-        HitKind::Start => 0,
-        HitKind::BeforeCall(number) => 2 * number + 1,
-        HitKind::AfterCall(number) => 2 * number + 2,
-        HitKind::Wake(_) => return FIRST_WAKE_SITE + thread.number() % CALL_SITE_THREADS,
-        HitKind::Oversleep(_) => return FIRST_OVERSLEEP_SITE + thread.number() % CALL_SITE_THREADS,
-        HitKind::Resume(..) => return FIRST_RESUME_SITE + thread.number() % CALL_SITE_THREADS,
-        HitKind::ClockRead => return FIRST_CLOCK_SITE + thread.number() % CALL_SITE_THREADS,
+        HitKind::Atomic(context) => return CodeSite::Atomic(context).encode(),
+        HitKind::Start => ThreadPoint::Start,
+        HitKind::BeforeCall(number) => ThreadPoint::BeforeCall(number),
+        HitKind::AfterCall(number) => ThreadPoint::AfterCall(number),
+        HitKind::Wake(_) => ThreadPoint::Wake,
+        HitKind::Oversleep(_) => ThreadPoint::Oversleep,
+        HitKind::Resume(..) => ThreadPoint::Resume,
+        HitKind::ClockRead => ThreadPoint::ClockRead,
     };
-    FIRST_CALL_SITE + u32::from(row) * CALL_SITE_THREADS + thread.number() % CALL_SITE_THREADS
+    CodeSite::Thread(point, thread.number()).encode()
 }
 
-const ATOMIC_SITES: u32 = 1 << 24;
 const CALLS: u16 = 512;
 const CLOCK_CALLS: [i64; 3] = [libc::SYS_clock_gettime, libc::SYS_gettimeofday, libc::SYS_time];
 /// A timer can expire during these calls, so their end matters even to a single thread.

@@ -16,7 +16,7 @@ pub(super) mod sweep;
 
 use std::collections::BTreeMap;
 
-use samestep_provider_traits::simulator::{CALL_SITE_THREADS, FIRST_CALL_SITE};
+use samestep_provider_traits::simulator::{CodeSite, ThreadPoint};
 
 use crate::campaign::replay_line::Replay;
 use crate::campaign::search::branches::index;
@@ -27,7 +27,6 @@ use crate::random::stream::Stream;
 use crate::run::RunReport;
 use crate::run::request::{Outcome, Request, Scenario};
 use crate::world::nodes::code_sites::{SitesSeen, StallCrashes, node_bit};
-use crate::world::nodes::delays::is_exit;
 use crate::world::nodes::wakes::Wakes;
 pub(super) use delays::{DelayAim, total_of_turn};
 
@@ -332,9 +331,10 @@ impl SiteCorpus {
         for (number, hits) in &seen.hits {
             let site = self.sites.entry(*number).or_default();
             if seen.calls.contains(number) {
-                site.thread = Some(number % CALL_SITE_THREADS);
-                site.is_start = *number < FIRST_CALL_SITE + CALL_SITE_THREADS;
-                site.is_exit = is_exit(*number);
+                let decoded = CodeSite::decode(*number);
+                site.thread = decoded.thread();
+                site.is_start = decoded.point() == Some(ThreadPoint::Start);
+                site.is_exit = decoded.point() == Some(ThreadPoint::BEFORE_EXIT);
             }
             site.is_tested |= seen.tested.contains(number);
             site.is_store |= seen.stores.contains(number);

@@ -2,7 +2,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use samestep_provider_traits::simulator::FIRST_CLOCK_SITE;
+use samestep_provider_traits::simulator::{CodeSite, ThreadPoint};
 
 use crate::assertions::Checks;
 use crate::campaign::shrink::{Limits, shrink, shrink_best};
@@ -231,11 +231,12 @@ fn preemptions_that_only_move_the_last_one_are_removed() {
     assert_eq!(shrunk.tape, Tape::from([(key(12), 3)]));
 }
 
+const CLOCK_SITE: u32 = CodeSite::Thread(ThreadPoint::ClockRead, 0).encode();
+
 /// A run that fails if read 30 of a clock is a millisecond late. Each delay adds a read.
 fn late_read(request: &Request) -> Outcome {
     let mut choices = Choices::of(request.seed, request.tape.clone(), true);
-    let reads =
-        (0..40).map(|_| choices.at_code_site(FIRST_CLOCK_SITE, |_| 0)).filter(|(_, length)| *length > 0);
+    let reads = (0..40).map(|_| choices.at_code_site(CLOCK_SITE, |_| 0)).filter(|(_, length)| *length > 0);
     let stalls: Vec<_> = reads.map(|(key, outcome)| SiteFault { key, outcome, is_race: false }).collect();
     let fails = (0..).zip(&stalls).any(|(earlier, it)| it.key.number == 30 + earlier && it.outcome >= 1_000);
     let mut outcome = delayed(if fails { |_| true } else { |_| false }, &Request::of_tape(0, Tape::new()));
@@ -247,7 +248,7 @@ fn late_read(request: &Request) -> Outcome {
 
 #[test]
 fn delays_that_only_move_the_last_read_of_a_clock_are_removed() {
-    let key = |number| ChoiceKey { number, ..code_key(FIRST_CLOCK_SITE) };
+    let key = |number| ChoiceKey { number, ..code_key(CLOCK_SITE) };
     let request = Request::of_tape(1, [2, 7, 32].map(|number| (key(number), 1_400)).into());
     let shrunk = shrink(&late_read, &request, "late", runs(60)).unwrap();
     assert_eq!(shrunk.tape, Tape::from([(key(30), 1_000)]));

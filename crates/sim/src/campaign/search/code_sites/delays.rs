@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use samestep_provider_traits::simulator::CodeSite;
+
 use super::{Site, SiteCorpus};
 use crate::campaign::search::branches::index;
 use crate::random::choice::{Tape, code_key};
@@ -113,10 +115,14 @@ impl SiteCorpus {
         let thread_of = |number| self.sites.get(&number).and_then(|site: &Site| site.thread);
         let threads: BTreeSet<u32> = self.sites.values().filter_map(|site| site.thread).collect();
         for (key, one_in) in tape.clone() {
-            let Some(own) = thread_of(key.place) else { continue };
+            let CodeSite::Thread(point, own) = CodeSite::decode(key.place) else { continue };
+            if thread_of(key.place).is_none() {
+                continue;
+            }
             let neighbours = threads.range(own.saturating_sub(NEIGHBOURS)..=own + NEIGHBOURS);
-            let unseen =
-                neighbours.map(|thread| key.place - own + thread).filter(|it| thread_of(*it).is_none());
+            let unseen = neighbours
+                .map(|thread| CodeSite::Thread(point, *thread).encode())
+                .filter(|it| thread_of(*it).is_none());
             for site in unseen {
                 tape.entry(code_key(site)).or_insert(one_in);
             }
@@ -139,16 +145,20 @@ const NEW_THREADS: u32 = 3;
 
 #[cfg(test)]
 mod tests {
-    use samestep_provider_traits::simulator::{FIRST_CALL_SITE, FIRST_CLOCK_SITE};
+    use samestep_provider_traits::simulator::{CodeSite, ThreadPoint};
 
     use super::{DELAY_PARTS, DelayAim, SiteCorpus, VARIANT, code_key, key};
     use crate::world::nodes::code_sites::SitesSeen;
 
     #[test]
     fn a_default_search_delays_each_of_many_clock_reads_by_a_millisecond() {
-        let clock = FIRST_CLOCK_SITE + 7;
+        let clock = CodeSite::Thread(ThreadPoint::ClockRead, 7).encode();
         let mut seen = SitesSeen::default();
-        seen.hits.extend((0..300).map(|number| (FIRST_CALL_SITE + number, 4)).chain([(clock, 2_000)]));
+        seen.hits.extend(
+            (0..300)
+                .map(|number| (CodeSite::Thread(ThreadPoint::Start, number).encode(), 4))
+                .chain([(clock, 2_000)]),
+        );
         seen.calls.extend(seen.hits.keys());
         let mut corpus = SiteCorpus::new(0);
         corpus.add_counts(&seen);

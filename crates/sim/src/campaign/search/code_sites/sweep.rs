@@ -7,14 +7,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use samestep_provider_traits::simulator::{
-    CALL_SITE_THREADS, FIRST_CALL_SITE, FIRST_FUTEX_SITE, FIRST_OVERSLEEP_SITE, FIRST_RESUME_SITE,
-    FIRST_WAKE_SITE,
-};
+use samestep_provider_traits::simulator::{CodeSite, ThreadPoint};
 
 use crate::random::choice::{Tape, code_key};
 use crate::random::setup_sites::{DELAY_PARTS, PLAIN_ORDER, SHORT_CALLS, VARIANT, key};
-use crate::world::nodes::delays::is_wake;
 use crate::world::nodes::wakes::{Period, Wakes};
 
 /// One run of a sweep.
@@ -27,6 +23,57 @@ pub(in crate::campaign::search) struct LateWorker {
 /// The sites of one worker, with their periods.
 type Sites<'a> = Vec<(u32, &'a [Period])>;
 
+/// A part of the sweep.
+struct Row {
+    kind: Kind,
+    sites: Group,
+    start: Start,
+    /// The maximum number of runs. The rows with `None` share the runs that the other rows leave.
+    quota: Option<usize>,
+}
+
+/// The runs that one group of sites gets.
+#[derive(Clone, Copy)]
+enum Kind {
+    /// The worker is late at its wakes, and in a second run also at its start.
+    Late,
+    /// Only the last of those runs.
+    Latest,
+    /// An older worker, such as one of a pool, is late after its `futex` calls. `Late` covers those of a new worker.
+    OldWorker,
+    /// A thread is late after the calls at these sites.
+    Notifications,
+    Oversleep,
+}
+
+#[derive(Clone, Copy)]
+enum Group {
+    /// Each worker by itself. A runtime creates its threads before the test creates its own.
+    NewestFirst,
+    /// In the start-up, a server that the command starts is older than the threads of that server.
+    OldestFirst,
+    /// Sends are rare, so all threads share one run. That reaches a child process whose runtime has many newer threads.
+    AllSends,
+}
+
+#[derive(Clone, Copy)]
+enum Start {
+    /// At the last branch point, if there is one.
+    BranchPoint,
+    /// At the beginning, for the events before the last branch point. These runs have no snapshot.
+    StartUp,
+}
+
+/// In the order of their runs. The rows without a quota come first.
+const ROWS: [Row; 6] = [
+    Row { kind: Kind::Late, sites: Group::NewestFirst, start: Start::BranchPoint, quota: None },
+    Row { kind: Kind::OldWorker, sites: Group::NewestFirst, start: Start::BranchPoint, quota: None },
+    Row { kind: Kind::Notifications, sites: Group::AllSends, start: Start::BranchPoint, quota: Some(1) },
+    Row { kind: Kind::Notifications, sites: Group::AllSends, start: Start::StartUp, quota: Some(1) },
+    Row { kind: Kind::Latest, sites: Group::OldestFirst, start: Start::StartUp, quota: Some(2) },
+    Row { kind: Kind::Oversleep, sites: Group::NewestFirst, start: Start::BranchPoint, quota: Some(2) },
+];
+
 /// The runs for a command with these branch `points`, whose delays may add up to `limit` µs.
 pub(in crate::campaign::search) fn plan(wakes: &Wakes, points: &[u64], limit: u64) -> Vec<LateWorker> {
     let mut by_worker: BTreeMap<u32, Sites<'_>> = BTreeMap::new();
@@ -36,51 +83,66 @@ pub(in crate::campaign::search) fn plan(wakes: &Wakes, points: &[u64], limit: u6
         sites.push((*site, periods));
     }
     let mut workers: Vec<Sites<'_>> = by_worker.into_values().collect();
-    // A runtime creates its threads before the test creates its own.
     workers.sort_by_key(|sites| Reverse(sites.iter().map(|(_, periods)| periods[0].serial).min()));
-    let last = points.last().copied();
-    let late = workers.iter().flat_map(|sites| runs_of(sites, last, u64::MAX, limit));
-    // In the start-up, a server that the command starts is older than the threads of that server.
-    let early = workers.iter().rev().filter_map(|sites| runs_of(sites, None, last?, limit).last());
-    let early: Vec<LateWorker> = early.take(EARLY_RUNS_MAX).collect();
-    let sleepers = workers.iter().flatten().filter(|(site, _)| *site >= FIRST_OVERSLEEP_SITE);
-    let sleepers = sleepers.filter_map(|(site, periods)| oversleep(*site, periods, last, limit));
-    let sleepers: Vec<LateWorker> = sleepers.take(SLEEPERS_MAX).collect();
-    // Sends are rare, so all threads share one run on each side of the branch point. That reaches a child process whose
-    // runtime has many newer threads.
-    let early_senders = last.and_then(|end| run_of_notifications(&sends, None, end, limit));
-    let senders: Vec<LateWorker> =
-        run_of_notifications(&sends, last, u64::MAX, limit).into_iter().chain(early_senders).collect();
-    let late = late.chain(workers.iter().filter_map(|sites| run_of_old_worker(sites, last, limit)));
-    let late = late.take(RUNS_MAX - senders.len() - early.len() - sleepers.len());
-    late.chain(senders).chain(early).chain(sleepers).collect()
+    let runs_of_row = |row: &Row| {
+        let (point, end) = match (row.start, points.last().copied()) {
+            (Start::BranchPoint, last) => (last, u64::MAX),
+            (Start::StartUp, Some(last)) => (None, last),
+            (Start::StartUp, None) => return Vec::new(),
+        };
+        let groups: Vec<&Sites<'_>> = match row.sites {
+            Group::NewestFirst => workers.iter().collect(),
+            Group::OldestFirst => workers.iter().rev().collect(),
+            Group::AllSends => vec![&sends],
+        };
+        let runs = groups.into_iter().flat_map(|sites| row.kind.runs(sites, point, end, limit));
+        runs.take(row.quota.unwrap_or(RUNS_MAX)).collect()
+    };
+    let reserved: Vec<LateWorker> =
+        ROWS.iter().filter(|row| row.quota.is_some()).flat_map(runs_of_row).collect();
+    let shared = ROWS.iter().filter(|row| row.quota.is_none()).flat_map(runs_of_row);
+    shared.take(RUNS_MAX - reserved.len()).chain(reserved).collect()
+}
+
+impl Kind {
+    /// The runs from `point` for the events at these sites before the mark at `end`.
+    fn runs(self, sites: &Sites<'_>, point: Option<u64>, end: u64, limit: u64) -> Vec<LateWorker> {
+        let at = |wanted| chosen(sites, |point| point == Some(wanted));
+        let run = match self {
+            Self::Late => return runs_of(sites, point, end, limit).collect(),
+            Self::Latest => runs_of(sites, point, end, limit).last(),
+            Self::OldWorker if run_of(&at(ThreadPoint::Start), point, end, limit).is_some() => None,
+            Self::OldWorker => run_of_notifications(&at(ThreadPoint::AFTER_FUTEX), point, end, limit),
+            Self::Notifications => run_of_notifications(sites, point, end, limit),
+            Self::Oversleep => at(ThreadPoint::Oversleep)
+                .pop()
+                .and_then(|(site, periods)| oversleep(site, periods, point, limit)),
+        };
+        run.into_iter().collect()
+    }
 }
 
 /// Whether a second thread or process starts or wakes after the mark at `position`.
 pub(in crate::campaign::search) fn has_threads(wakes: &Wakes, position: u64) -> bool {
     let later = wakes.sites.iter().filter(|(_, periods)| periods.iter().any(|it| it.position >= position));
     let workers: BTreeSet<u32> = later.clone().map(|(site, _)| worker_of(*site)).collect();
-    workers.len() > 1 || later.clone().any(|(site, _)| is_start(*site))
+    workers.len() > 1
+        || later.clone().any(|(site, _)| CodeSite::decode(*site).point() == Some(ThreadPoint::Start))
 }
 
 /// The runs from `point` for the events of a worker before the mark at `end`. In the first, only its wakes are long delays,
 /// because a late start uses up much of the limit, and changes the later waits.
 fn runs_of(sites: &Sites<'_>, point: Option<u64>, end: u64, limit: u64) -> impl Iterator<Item = LateWorker> {
-    let run = |is_wanted| run_of(&chosen(sites, is_wanted), point, end, limit);
-    let runs = if run(is_start).is_some() {
-        let first =
-            run(|site| !is_start(site) && site < FIRST_OVERSLEEP_SITE).map(LateWorker::with_short_calls);
-        [first, run(|site| site < FIRST_OVERSLEEP_SITE)]
+    use ThreadPoint::{Oversleep, Start, Wake};
+    let run =
+        |is_wanted: fn(Option<ThreadPoint>) -> bool| run_of(&chosen(sites, is_wanted), point, end, limit);
+    let runs = if run(|it| it == Some(Start)).is_some() {
+        let first = run(|it| !matches!(it, Some(Start | Oversleep))).map(LateWorker::with_short_calls);
+        [first, run(|it| it != Some(Oversleep))]
     } else {
-        [run(|site| site < FIRST_CALL_SITE || is_wake(site)), None]
+        [run(|it| matches!(it, None | Some(Wake))), None]
     };
     runs.into_iter().flatten()
-}
-
-/// The run for the `futex` calls of an older worker, such as one of a pool. [`runs_of`] covers those of a new worker.
-fn run_of_old_worker(sites: &Sites<'_>, point: Option<u64>, limit: u64) -> Option<LateWorker> {
-    let is_old = run_of(&chosen(sites, is_start), point, u64::MAX, limit).is_none();
-    run_of_notifications(&chosen(sites, is_futex), point, u64::MAX, limit).filter(|_| is_old)
 }
 
 /// The run in which a thread is late after the calls at these sites, if a sleep overlaps them.
@@ -90,8 +152,9 @@ fn run_of_notifications(sites: &Sites<'_>, point: Option<u64>, end: u64, limit: 
     run(&overlapped).map(LateWorker::with_short_calls)
 }
 
-fn chosen<'a>(sites: &Sites<'a>, is_wanted: fn(u32) -> bool) -> Sites<'a> {
-    sites.iter().copied().filter(|it| is_wanted(it.0)).collect()
+/// The site of a goroutine has no point.
+fn chosen<'a>(sites: &Sites<'a>, is_wanted: impl Fn(Option<ThreadPoint>) -> bool) -> Sites<'a> {
+    sites.iter().copied().filter(|it| is_wanted(CodeSite::decode(it.0).point())).collect()
 }
 
 /// The run in which the delays at these sites outlast each sleep that overlaps them.
@@ -129,37 +192,30 @@ impl LateWorker {
     /// A test can wait until its worker notifies it, and only then sleep. By that time, the worker may have finished its
     /// work. So the worker stalls briefly after each notification, and stalls again if another thread begins to sleep meanwhile.
     fn with_short_calls(mut self) -> Self {
-        let sites = self.tape.range(code_key(FIRST_CALL_SITE)..code_key(FIRST_WAKE_SITE));
-        for site in sites.map(|(key, _)| key.place).collect::<Vec<_>>() {
-            let resume = FIRST_RESUME_SITE + site % CALL_SITE_THREADS;
-            self.tape.extend([(code_key(site), 1), (code_key(resume), 1), (key(SHORT_CALLS), 1)]);
+        for site in self.tape.range(code_key(0)..).map(|(key, _)| key.place).collect::<Vec<_>>() {
+            if let CodeSite::Thread(ThreadPoint::AfterCall(_), thread) = CodeSite::decode(site) {
+                let resume = CodeSite::Thread(ThreadPoint::Resume, thread).encode();
+                self.tape.extend([(code_key(site), 1), (code_key(resume), 1), (key(SHORT_CALLS), 1)]);
+            }
         }
         self
     }
 }
 
-const fn is_start(site: u32) -> bool {
-    site.wrapping_sub(FIRST_CALL_SITE) < CALL_SITE_THREADS
-}
-
-const fn is_futex(site: u32) -> bool {
-    site.wrapping_sub(FIRST_FUTEX_SITE) < CALL_SITE_THREADS
-}
-
 /// Whether this site follows a call that sends data or a signal. Apart from those calls, the run without faults reports only `futex`.
-const fn is_send(site: u32) -> bool {
-    FIRST_CALL_SITE <= site && site < FIRST_WAKE_SITE && !is_start(site) && !is_futex(site)
+fn is_send(site: u32) -> bool {
+    let point = CodeSite::decode(site).point();
+    matches!(point, Some(ThreadPoint::AfterCall(_))) && point != Some(ThreadPoint::AFTER_FUTEX)
 }
 
 /// The first site of the thread that has `site`. Each site of a goroutine counts as a worker of its own.
-const fn worker_of(site: u32) -> u32 {
-    if site < FIRST_CALL_SITE { site } else { FIRST_CALL_SITE + site % CALL_SITE_THREADS }
+fn worker_of(site: u32) -> u32 {
+    CodeSite::decode(site)
+        .thread()
+        .map_or(site, |thread| CodeSite::Thread(ThreadPoint::Start, thread).encode())
 }
 
 const RUNS_MAX: usize = 8;
-/// The runs for workers of the start-up have no snapshot.
-const EARLY_RUNS_MAX: usize = 2;
-const SLEEPERS_MAX: usize = 2;
 /// A longer delay could let a tight timeout hide a race.
 const OVERSLEEP_PARTS_MIN: u64 = 4;
 /// In microseconds. Go divides one sleep into several waits.
@@ -169,23 +225,25 @@ const LENGTH_MIN: u64 = 4_000;
 mod tests {
     use std::time::Duration;
 
-    use super::{FIRST_CALL_SITE, Wakes, code_key, has_threads, plan};
+    use super::{CodeSite, ThreadPoint, Wakes, code_key, has_threads, plan};
 
     #[test]
     fn the_sweep_has_the_newest_workers_of_the_test_and_the_oldest_of_the_start_up() {
         let mut wakes = Wakes::default();
         for thread in 1..=20 {
-            wakes.add(FIRST_CALL_SITE + thread, if thread <= 5 { 0 } else { 1_000 });
+            let start = CodeSite::Thread(ThreadPoint::Start, thread).encode();
+            wakes.add(start, if thread <= 5 { 0 } else { 1_000 });
             // No sleep overlaps thread 19, and no delay outlasts that of thread 18.
             let millis = [(19, None), (18, Some(2_000))]
                 .into_iter()
                 .find(|it| it.0 == thread)
                 .map_or(Some(20), |it| it.1);
-            millis.inspect(|it| wakes.add_sleep(FIRST_CALL_SITE + thread, Duration::from_millis(*it)));
+            millis.inspect(|it| wakes.add_sleep(start, Duration::from_millis(*it)));
         }
         let runs = plan(&wakes, &[1_000], 1_000_000);
-        let thread =
-            |run: &super::LateWorker| run.tape.range(code_key(0)..).next().unwrap().0.place - FIRST_CALL_SITE;
+        let thread = |run: &super::LateWorker| {
+            CodeSite::decode(run.tape.range(code_key(0)..).next().unwrap().0.place).thread().unwrap()
+        };
         assert_eq!(runs.iter().map(thread).collect::<Vec<_>>(), [20, 17, 16, 15, 14, 13, 1, 2]);
         assert_eq!(runs.iter().filter(|it| it.point.is_none()).count(), 2);
         assert!(plan(&wakes, &[1_000], 0).is_empty());

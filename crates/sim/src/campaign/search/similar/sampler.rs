@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use samestep_provider_traits::simulator::FIRST_CALL_SITE;
+use samestep_provider_traits::simulator::CodeSite;
 
 use super::beginning::{Beginning, Beginnings, Purpose};
 use super::kind::Kind;
@@ -239,9 +239,9 @@ impl<'a> Sampler<'a> {
             stalls.iter().map(|(_, length)| length.saturating_mul(2).max(DELAY_MIN)).max()
         };
         let length = length.filter(|_| turn % 3 < 2);
-        let at_calls = length
-            .and(near)
-            .map_or(turn.is_multiple_of(2) || stalls.is_empty(), |site| site >= FIRST_CALL_SITE);
+        let at_calls = length.and(near).map_or(turn.is_multiple_of(2) || stalls.is_empty(), |site| {
+            CodeSite::decode(site).thread().is_some()
+        });
         DelayAim { total: *total, length, at_calls, near }
     }
 
