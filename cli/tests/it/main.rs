@@ -28,6 +28,7 @@ mod images;
 mod known;
 mod manual;
 mod merge;
+mod process_steps;
 mod project;
 mod races;
 mod readme;

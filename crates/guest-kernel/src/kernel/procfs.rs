@@ -101,7 +101,6 @@ impl Kernel {
                 Entry::File(pairs.into_iter().flatten().flat_map(u64::to_ne_bytes).collect())
             }
             ["cgroup"] => Entry::text("0::/\n"),
-            ["cmdline" | "environ"] if process.is_zombie => Entry::text(""),
             ["cmdline"] => joined(&process.arguments),
             ["environ"] => joined(&process.environment),
             ["comm"] => Entry::text(format!("{name}\n")),

@@ -31,7 +31,8 @@ pub use personality::Personality;
 pub use question::{Action, Argument, Call, Moment, Prompt, Question, Roll, Told};
 pub use sdk::{Channel, SdkReport, SdkVariable};
 pub use sites::{
-    Access, AccessKind, Base, Goroutine, Hit, HitKind, SharedSite, SiteFault, SiteMode, SiteReport,
+    Access, AccessKind, Base, Goroutine, Hit, HitKind, ProcessStep, SharedSite, SiteFault, SiteMode,
+    SiteReport,
 };
 pub use storage::{
     Attributes, Bind, DirectoryEntry, DiskReply, DiskRequest, FileRequest, FileType, HeldLock, Mount,

@@ -112,6 +112,23 @@ pub enum HitKind {
     Resume(u16, Duration),
     /// Before a read of a clock, unless that is a system call with a site of its own.
     ClockRead,
+    /// Between two steps of an exit or an exec.
+    AfterStep(ProcessStep),
+}
+
+/// A step of an exit or an exec that other threads can see before the next step. Replay lines have these numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProcessStep {
+    /// A thread has woken those that join it, and is still in `/proc`.
+    ThreadFutexes = 0,
+    /// An exiting process has lost its memory, and with it its command line. Its descriptors are open.
+    ExitMemory = 1,
+    /// Its descriptors are closed, and it is no zombie yet.
+    ExitDescriptors = 2,
+    /// An exec has replaced the memory, and released the parent of a vfork(2). The old descriptors are open.
+    ExecMemory = 3,
+    /// It has closed the close-on-exec descriptors, and the command line is still empty.
+    ExecDescriptors = 4,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

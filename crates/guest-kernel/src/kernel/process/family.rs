@@ -178,19 +178,30 @@ impl Kernel {
         !others.is_empty()
     }
 
-    /// Resets the state that execve(2) does not keep, except for the memory.
+    /// Resets the state that execve(2) does not keep, except for the memory and the descriptors.
     pub fn begin_executable(&mut self, thread: ThreadId) {
         self.rings().end_thread(thread);
         self.rings().end_process();
-        for descriptor in self.process.descriptors.closing_on_exec() {
-            self.close(descriptor).expect("a listed descriptor must be open");
-        }
+        self.clear_command_line();
         self.process.signals.remove_handlers();
         self.delete_timers();
         self.process.lender = None;
         let thread = self.thread(thread);
         (thread.signals.stack, thread.cleared_word, thread.robust_list) = (0..0, 0, 0);
         self.wake_family_waiters();
+    }
+
+    /// Closes the descriptors of the running process that execve(2) does not keep.
+    pub fn close_on_exec(&mut self) {
+        for descriptor in self.process.descriptors.closing_on_exec() {
+            self.close(descriptor).expect("a listed descriptor must be open");
+        }
+    }
+
+    /// Linux reads the arguments and the environment from the memory of a process, so they vanish with that.
+    fn clear_command_line(&mut self) {
+        self.process.arguments.clear();
+        self.process.environment.clear();
     }
 
     /// Makes all threads of a process end. The first cause counts.
@@ -217,13 +228,24 @@ impl Kernel {
         }
     }
 
-    /// Makes the running process a zombie, before its last thread ends. It is not the last leader.
-    pub fn end_process(&mut self, exit: Exit) {
-        self.end_program_of(self.process.id, exit.into());
+    /// The first step of [`Self::end_process`]. No later signal changes the cause of the end.
+    pub fn begin_exit(&mut self, exit: Exit) {
+        self.kill_process(self.process.id, exit);
+        self.clear_command_line();
+    }
+
+    /// The first two steps of [`Self::end_process`].
+    pub fn close_at_exit(&mut self, exit: Exit) {
+        self.begin_exit(exit);
         for descriptor in self.process.descriptors.numbers().collect::<Vec<_>>() {
             self.close(descriptor).expect("a listed descriptor must be open");
         }
         self.rings().end_process();
+    }
+
+    /// Makes the running process a zombie, before its last thread ends. It is not the last leader.
+    pub fn end_process(&mut self, exit: Exit) {
+        self.close_at_exit(exit);
         self.set_alarm(None);
         self.delete_timers();
         self.cpu_timers.retain(|(id, _), _| *id != self.process.id);

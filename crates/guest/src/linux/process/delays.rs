@@ -1,4 +1,4 @@
-//! Stalls a thread at its start, around a system call, or before an atomic operation or a read of a clock, as a loaded machine can.
+//! Stalls a thread at its start, around a system call, within an exit or an exec, or before an atomic operation or a read of a clock, as a loaded machine can.
 //!
 //! These sites need no breakpoint. The calls of each thread are sites of their own, so a change of the schedule moves
 //! few of their hits.
@@ -9,7 +9,9 @@ use samestep_provider_traits::simulator::{CodeSite, ThreadPoint};
 
 use super::{current, question, recorded_stack, report, stall, wakes, with, with_kernel};
 use crate::linux::kernel::ThreadId;
-use crate::linux::wire::{Hit, HitKind, Reply, Report, SharedSite, SiteFault, SiteMode, SiteReport, Step};
+use crate::linux::wire::{
+    Hit, HitKind, ProcessStep, Reply, Report, SharedSite, SiteFault, SiteMode, SiteReport, Step,
+};
 
 /// Runs `call`, the system call with this number, with a possible delay on each side.
 pub(crate) fn around_call(number: i64, call: impl FnOnce()) {
@@ -45,6 +47,23 @@ pub(crate) fn around_call(number: i64, call: impl FnOnce()) {
         && let Some((site, time)) = decide(HitKind::AfterCall(short), current())
     {
         wakes::around_stall(short, || sleep(site, time));
+    }
+}
+
+/// A possible delay after a step of an exit or an exec. If there is one, `perform` first makes that step visible.
+/// Otherwise no other thread runs, so the caller can perform several steps at once.
+pub(crate) fn after_step(step: ProcessStep, perform: impl FnOnce()) {
+    let is_site = with(|process| {
+        let kernel = &process.kernel;
+        // The step itself may wake a thread that waits for a pipe, a socket or a lock.
+        let may_wake = step == ProcessStep::ExitDescriptors;
+        kernel.node.delay_sites.is_some()
+            && (kernel.has_concurrent_work() || may_wake && kernel.has_waiters_for_files())
+    });
+    if is_site && let Some((site, time)) = decide(HitKind::AfterStep(step), current()) {
+        perform();
+        let is_exit = matches!(step, ProcessStep::ExitMemory | ProcessStep::ExitDescriptors);
+        stall_at(site, time, !is_exit);
     }
 }
 
@@ -137,12 +156,17 @@ pub(crate) fn decide_hit(site: u32, kind: HitKind, thread: ThreadId) -> Option<S
 
 /// A thread that has lost its CPU does not get it back by a signal.
 pub(crate) fn sleep(site: u32, time: Duration) {
+    stall_at(site, time, true);
+}
+
+/// The last thread of an exiting process is killed already, so its stall must not end by that.
+fn stall_at(site: u32, time: Duration, is_killable: bool) {
     with_kernel(|kernel| kernel.node.stalls.insert(current(), site));
     let end = with_kernel(|kernel| kernel.clocks().monotonic) + time;
     let rest = || {
         with(|process| {
             let rest = end.saturating_sub(process.kernel.clocks().monotonic);
-            let is_cut_short = process.kernel.thread(current()).signals.is_killed
+            let is_cut_short = is_killable && process.kernel.thread(current()).signals.is_killed
                 || process.inquiry.as_ref().is_some_and(question::Inquiry::ends_stalls);
             (!rest.is_zero() && !is_cut_short).then_some(rest)
         })
@@ -198,6 +222,7 @@ pub(super) fn site_of(kind: HitKind, thread: ThreadId) -> u32 {
         HitKind::Oversleep(_) => ThreadPoint::Oversleep,
         HitKind::Resume(..) => ThreadPoint::Resume,
         HitKind::ClockRead => ThreadPoint::ClockRead,
+        HitKind::AfterStep(step) => ThreadPoint::AfterStep(step as u16),
     };
     CodeSite::Thread(point, thread.number()).encode()
 }

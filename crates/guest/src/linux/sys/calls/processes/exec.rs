@@ -9,8 +9,8 @@ use super::exit::release_futexes;
 use super::loader::{self, Elf, Launch};
 use super::sanitizers;
 use crate::linux::advice::Advice;
-use crate::linux::kernel::{Contents, Memory, RunningFile, Source, Wait};
-use crate::linux::process::{self, with_files, with_kernel};
+use crate::linux::kernel::{Contents, Kernel, Memory, RunningFile, Source, Wait};
+use crate::linux::process::{self, delays, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
 use crate::linux::sys::calls::fs::path::{Follow, Path, Resolved};
 use crate::linux::sys::calls::fs::shared::create_memory_file;
@@ -20,7 +20,7 @@ use crate::linux::sys::calls::signals::{SIGSEGV, crash};
 use crate::linux::sys::calls::waiting::{OnSignal, wait};
 use crate::linux::sys::calls::{errno, memory, require_executable};
 use crate::linux::sys::machine::{self, context, fibers};
-use crate::linux::wire::{Errno, FileType, SdkVariable, Stat};
+use crate::linux::wire::{Errno, FileType, ProcessStep, SdkVariable, Stat};
 
 /// The reason why a file cannot be run: an error number for the program, and words for the test.
 struct Refusal {
@@ -81,7 +81,8 @@ pub(crate) fn execveat(
     let mut capacity = TEXTS_BYTES_MAX;
     let (arguments, environment) =
         (read_texts(arguments, &mut capacity)?, read_texts(environment, &mut capacity)?);
-    execute(Launch { path, arguments, environment }).map_err(|refusal| refusal.errno)
+    let between_steps = |step| delays::after_step(step, || ());
+    execute(Launch { path, arguments, environment }, between_steps).map_err(|refusal| refusal.errno)
 }
 
 /// Loads the executable of a program's leader. A name without a slash is looked up in its `PATH`.
@@ -94,7 +95,7 @@ pub(in crate::linux::sys) fn execute_first(path: &[u8]) -> Result<(), String> {
     let path = if path.contains(&b'/') { path.to_vec() } else { search(path, &environment)? };
     let has_root = with_kernel(|kernel| kernel.node.root.is_some());
     let is_service = with_kernel(|kernel| kernel.node.identity.is_service);
-    execute(Launch { path, arguments, environment }).map_err(|Refusal { errno, reason, remedy }| match remedy
+    execute(Launch { path, arguments, environment }, drop).map_err(|Refusal { errno, reason, remedy }| match remedy
     {
         Some(remedy) => format!("{reason}; {remedy}"),
         None if errno == libc::ENOENT && has_root => {
@@ -124,7 +125,8 @@ pub(in crate::linux::sys) fn adopt_memory() {
     with_kernel(|kernel| unsafe { machine::memory::manage(kernel.process.memory.get_or_insert_default()) });
 }
 
-fn execute(mut launch: Launch) -> Result<(), Refusal> {
+/// Other threads can run during `between_steps`.
+fn execute(mut launch: Launch, between_steps: fn(ProcessStep)) -> Result<(), Refusal> {
     let Executable { file, source, stat, running } = find_program(&mut launch)?;
     let mut program = Elf::parse(file, source).map_err(|reason| Refusal::new(libc::ENOEXEC, reason))?;
     let linker = program.linker.as_ref().map(|path| {
@@ -175,6 +177,10 @@ fn execute(mut launch: Launch) -> Result<(), Refusal> {
         }
         Err(_) => crash(SIGSEGV),
     }
+    // A stalled thread must have a stack to describe, so the visible steps follow the load.
+    between_steps(ProcessStep::ExecMemory);
+    with_kernel(Kernel::close_on_exec);
+    between_steps(ProcessStep::ExecDescriptors);
     with_kernel(|kernel| {
         (kernel.process.arguments, kernel.process.environment) = (launch.arguments, launch.environment);
     });

@@ -4,13 +4,13 @@
 
 use super::pidfd::process_of;
 use crate::linux::kernel::{Change, Exit, Selector, Wait};
-use crate::linux::process::{self, with_files, with_kernel};
+use crate::linux::process::{self, delays, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Plain, Ptr};
 use crate::linux::sys::calls::signals::SignalInfo;
 use crate::linux::sys::calls::waiting::{OnSignal, wait};
 use crate::linux::sys::calls::{memory, threads};
 use crate::linux::sys::machine::{fibers, personality};
-use crate::linux::wire::Errno;
+use crate::linux::wire::{Errno, ProcessStep};
 
 pub(crate) fn exit(code: i32) -> Result<(), Errno> {
     if personality().has_processes { end_thread(code) } else { threads::end_native_thread() }
@@ -65,6 +65,9 @@ pub(crate) fn waitid(
 
 /// Ends the running thread of an executable, and with the last one its process. The last leader ends the kernel.
 pub(in crate::linux::sys::calls) fn end_thread(code: i32) -> ! {
+    if with_kernel(|kernel| kernel.process.exit.is_none() && !kernel.is_single_threaded()) {
+        delays::after_step(ProcessStep::ThreadFutexes, become_joinable);
+    }
     with_kernel(|kernel| kernel.kill_hidden_after(process::current(), Exit::Code(code.to_le_bytes()[0])));
     let (id, exit, is_last) =
         with_kernel(|kernel| (kernel.process.id, kernel.process.exit, kernel.is_single_threaded()));
@@ -75,9 +78,22 @@ pub(in crate::linux::sys::calls) fn end_thread(code: i32) -> ! {
     release_futexes();
     if let Some(exit) = exit.filter(|_| is_last) {
         memory::forget_mappings();
+        delays::after_step(ProcessStep::ExitMemory, || with_kernel(|kernel| kernel.begin_exit(exit)));
+        delays::after_step(ProcessStep::ExitDescriptors, || with_kernel(|kernel| kernel.close_at_exit(exit)));
         with_kernel(|kernel| kernel.end_process(exit));
     }
     fibers::leave(process::leave_fiber())
+}
+
+/// Lets other threads join the running one, which then gets no signals and no longer touches the program's memory.
+fn become_joinable() {
+    release_futexes();
+    with_kernel(|kernel| {
+        let thread = kernel.thread(process::current());
+        thread.cleared_word = 0;
+        thread.robust_list = 0;
+        thread.signals.mask = u64::MAX;
+    });
 }
 
 /// Marks the robust mutexes that the running thread holds, and wakes the threads that join it. See get_robust_list(2).
