@@ -200,3 +200,14 @@ pub(crate) fn fork_and_exit(mut number: i64) -> i64 {
     }
     number
 }
+
+/// Installs a handler that does nothing, with these flags of sigaction(2).
+pub(crate) fn set_handler(signal: i32, flags: i32) {
+    extern "C" fn handle(_: i32) {}
+    // SAFETY: in this structure, zeros are an empty mask.
+    let mut action = unsafe { std::mem::zeroed::<libc::sigaction>() };
+    action.sa_sigaction = handle as *const () as usize;
+    action.sa_flags = flags;
+    // SAFETY: the handler uses no argument.
+    assert_eq!(unsafe { libc::sigaction(signal, &raw const action, ptr::null_mut()) }, 0);
+}

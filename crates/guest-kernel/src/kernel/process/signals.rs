@@ -89,6 +89,8 @@ pub struct ThreadSignals {
     pub stack: Range<u64>,
     /// Whether the thread is in a wait that no signal interrupts.
     pub is_held: bool,
+    /// Whether the thread is in a wait that a stop of its process interrupts, as that of epoll_wait(2).
+    pub fails_at_stop: bool,
     /// Whether the thread ends instead of returning from its call.
     pub is_killed: bool,
 }

@@ -7,6 +7,7 @@ mod children;
 mod entries;
 mod files;
 mod generated;
+mod interruptions;
 mod io;
 mod machine;
 mod mappings;
@@ -147,12 +148,13 @@ const MARK: &str = "= ";
 fn each_call_of_the_table_is_compared_with_linux() {
     /// These do not return, so they have no line. Each test ends its threads and processes by them.
     const WITHOUT_LINE: [&str; 2] = ["exit", "exit_group"];
-    const MODULES: [&[Part]; 18] = [
+    const MODULES: [&[Part]; 19] = [
         attributes::PARTS,
         children::PARTS,
         options::PARTS,
         entries::PARTS,
         files::PARTS,
+        interruptions::PARTS,
         io::PARTS,
         mappings::PARTS,
         ports::PARTS,

@@ -4,11 +4,16 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
 
+use super::interruptions::await_sleep;
 use super::{Report, conformance};
-use crate::raw::{Register, call, fd, input, output, owned, peek, poke};
+use crate::raw::{Register, call, fd, input, output, owned, peek, poke, set_handler};
 
-conformance!(pending_signals, alarms, passed_files, packets, files_in_memory);
+conformance!(pending_signals, alarms, interrupted_threads, passed_files, packets, files_in_memory);
 
 pub(super) fn bit(signal: i32) -> u64 {
     1 << (signal - 1)
@@ -52,6 +57,45 @@ fn alarms(report: &mut Report, _: &Path) {
     call!(SYS_setitimer, libc::ITIMER_REAL, &[0_i64, 0, 0, 1000]).unwrap();
     report.add("a read is restarted", reader.read(&mut [0; 4]));
     signal_hook::low_level::unregister(handler);
+}
+
+/// The handlers of a function run within its call, so it takes another path than the table in `interruptions`.
+fn interrupted_threads(report: &mut Report, _: &Path) {
+    for (flags, has_timeout) in [(0, false), (0, true), (libc::SA_RESTART, false), (libc::SA_RESTART, true)] {
+        set_handler(libc::SIGUSR1, flags);
+        let (word, time) = (AtomicU32::new(0), [1_000_000_i64, 0]);
+        let timeout = if has_timeout { (&time).value() } else { 0 };
+        let result = interrupt(
+            || call!(SYS_futex, &word, libc::FUTEX_WAIT, 0, timeout),
+            || {
+                word.store(1, Ordering::Relaxed);
+                call!(SYS_futex, &word, libc::FUTEX_WAKE, 1).unwrap();
+            },
+        );
+        report.add(&format!("futex, {flags:#x}, {has_timeout}"), result);
+        let (near, far) = UnixStream::pair().unwrap();
+        near.set_read_timeout(has_timeout.then_some(Duration::from_secs(1_000_000))).unwrap();
+        let result =
+            interrupt(|| call!(SYS_read, fd(&near), &mut [0_u8], 1), || (&far).write_all(b"a").unwrap());
+        report.add(&format!("read, {flags:#x}, {has_timeout}"), result);
+    }
+}
+
+/// Sends SIGUSR1 to a thread that is blocked in `wait`, and then ends that wait by `release`.
+fn interrupt(wait: impl FnOnce() -> io::Result<i64> + Send, release: impl FnOnce()) -> io::Result<i64> {
+    thread::scope(|scope| {
+        let (sender, receiver) = mpsc::channel();
+        let waiter = scope.spawn(move || {
+            sender.send(call!(SYS_gettid).unwrap()).unwrap();
+            wait()
+        });
+        let id = receiver.recv().unwrap();
+        await_sleep(id);
+        call!(SYS_tkill, id, libc::SIGUSR1).unwrap();
+        await_sleep(id);
+        release();
+        waiter.join().unwrap()
+    })
 }
 
 fn passed_files(report: &mut Report, _: &Path) {

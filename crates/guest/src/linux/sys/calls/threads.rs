@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::arguments::{Flags, Ptr, Text, timespec};
 use super::identity::users;
 use super::time::{after, to_monotonic};
-use super::unsupported;
+use super::{RESTART, unsupported};
 use crate::linux::kernel::{FutexWord, Thread, Wait, Wakeup};
-use crate::linux::process::{self, with_kernel};
+use crate::linux::process::{self, Resumption, with_kernel};
 use crate::linux::sys::machine::{memory, personality};
 use crate::linux::wire::Errno;
 
@@ -46,10 +46,24 @@ pub(super) fn futex(
     let deadline = |time| if command == libc::FUTEX_WAIT { after(time) } else { to_monotonic(clock, time) };
     let deadline = timeout.optional().map(Ptr::duration).transpose()?.map(deadline);
     let is_shared = !operation.has(libc::FUTEX_PRIVATE_FLAG);
-    match process::wait(Wait::Futex { word: identify(word), bits, is_shared }, deadline) {
-        Wakeup::Notified => Ok(0),
-        Wakeup::TimedOut => Err(libc::ETIMEDOUT),
-        Wakeup::Interrupted => Err(libc::EINTR),
+    let has_signal = || with_kernel(|kernel| kernel.thread(process::current()).signals.next().is_some());
+    loop {
+        match process::wait(Wait::Futex { word: identify(word), bits, is_shared }, deadline) {
+            Wakeup::Notified => return Ok(0),
+            Wakeup::TimedOut => return Err(libc::ETIMEDOUT),
+            // The process continues after a stop.
+            Wakeup::Interrupted if !has_signal() => {}
+            // Linux restarts only a wait without a timeout after a handler.
+            Wakeup::Interrupted if deadline.is_some() => return Err(libc::EINTR),
+            Wakeup::Interrupted => match process::handle_signals() {
+                Resumption::Continue => {}
+                Resumption::Restart => return Err(RESTART),
+                Resumption::Fail => return Err(libc::EINTR),
+            },
+        }
+        if word.read()? != value {
+            return Err(libc::EAGAIN);
+        }
     }
 }
 

@@ -272,7 +272,9 @@ fn receive(file: FileId, is_stream: bool, buffers: &[IoVec], flags: Flags) -> Re
 fn receive_all(file: FileId, buffers: &[IoVec], flags: Flags) -> Result<Received, Errno> {
     let (mut bytes, mut count) = (vec![0; buffers.length()], 0);
     while count < bytes.len() {
-        match waiting::receive(file, flags, |kernel| kernel.node.files.read(file, &mut bytes[count..])) {
+        match waiting::receive_more(file, flags, count, |kernel| {
+            kernel.node.files.read(file, &mut bytes[count..])
+        }) {
             Ok(more @ 1..) => count += more,
             Err(errno) if count == 0 => return Err(errno),
             Err(errno @ (libc::ECONNRESET | libc::ETIMEDOUT)) => {

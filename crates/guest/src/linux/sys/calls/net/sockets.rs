@@ -123,7 +123,7 @@ pub(crate) fn connect_to(fd: Fd, address: &Bytes<'_>) -> Result<(), Errno> {
             process::maybe_preempt();
             return Err(libc::EINPROGRESS);
         }
-        let result = finish(file, deadline, OnSignal::MayRestart);
+        let result = finish(file, deadline, OnSignal::of_transfer(deadline, 0));
         result.map_err(|errno| {
             if errno == libc::EAGAIN && family != Family::Unix { libc::EINPROGRESS } else { errno }
         })

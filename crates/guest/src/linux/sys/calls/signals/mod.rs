@@ -8,7 +8,7 @@ mod tests;
 
 use super::arguments::{Buffers, Fd, Flags, IoVec, Ptr, signal_number};
 use super::time::after;
-use super::waiting::receive;
+use super::waiting::{OnSignal, block, receive};
 use super::{COMMON_FLAGS, install};
 use crate::linux::kernel::{
     Effect, Exit, FileId, Origin, Selector, SignalAction, ThreadId, Wait, Wakeup, is_crash,
@@ -79,7 +79,7 @@ pub(super) fn rt_sigtimedwait(
     let (signal, origin) = accept().map_or_else(
         || {
             with_kernel(|kernel| kernel.thread(me).signals.awaited = set);
-            let wakeup = process::wait(Wait::Time, deadline);
+            let wakeup = block(Wait::Time, deadline, OnSignal::FailsEvenAtStop);
             with_kernel(|kernel| kernel.thread(me).signals.awaited = 0);
             accept().ok_or(if wakeup == Wakeup::TimedOut { libc::EAGAIN } else { libc::EINTR })
         },
