@@ -76,7 +76,7 @@ impl Files {
         bytes.iter().rev().for_each(|byte| pipe.bytes.push_front(*byte));
         // A writer may have used the space meanwhile.
         pipe.capacity = Some(pipe.capacity.unwrap_or(PIPE_BYTES).max(pipe.bytes.len()));
-        pipe.readers.clone().into_iter().for_each(|reader| self.touch(reader));
+        pipe.readers.clone().into_iter().for_each(|reader| self.touch_for(reader, ready::INPUT));
     }
 
     /// Returns the new capacity, which is a power of two and at least a page.
@@ -90,7 +90,7 @@ impl Files {
             return Err(libc::EBUSY);
         }
         pipe.capacity = Some(capacity);
-        pipe.writers.clone().into_iter().for_each(|writer| self.touch(writer));
+        pipe.writers.clone().into_iter().for_each(|writer| self.touch_for(writer, ready::OUTPUT));
         Ok(capacity)
     }
 
@@ -102,8 +102,12 @@ impl Files {
         if pipe.bytes.is_empty() && !pipe.writers.is_empty() && !buffer.is_empty() {
             return Err(libc::EAGAIN);
         }
+        // As on Linux, a writer is notified of free space only if it had none.
+        let was_full = pipe.free_space() < libc::PIPE_BUF;
         let count = take_bytes(&mut pipe.bytes, buffer, is_peek);
-        pipe.writers.clone().into_iter().for_each(|writer| self.touch(writer));
+        if was_full {
+            pipe.writers.clone().into_iter().for_each(|writer| self.touch_for(writer, ready::OUTPUT));
+        }
         Ok(count)
     }
 
@@ -122,7 +126,7 @@ impl Files {
         }
         let count = bytes.len().min(free_space);
         pipe.bytes.extend(&bytes[..count]);
-        pipe.readers.clone().into_iter().for_each(|reader| self.touch(reader));
+        pipe.readers.clone().into_iter().for_each(|reader| self.touch_for(reader, ready::INPUT));
         Ok(count)
     }
 

@@ -5,6 +5,7 @@
 mod attributes;
 mod children;
 mod entries;
+mod epoll;
 mod files;
 mod generated;
 mod interruptions;
@@ -148,11 +149,12 @@ const MARK: &str = "= ";
 fn each_call_of_the_table_is_compared_with_linux() {
     /// These do not return, so they have no line. Each test ends its threads and processes by them.
     const WITHOUT_LINE: [&str; 2] = ["exit", "exit_group"];
-    const MODULES: [&[Part]; 19] = [
+    const MODULES: [&[Part]; 20] = [
         attributes::PARTS,
         children::PARTS,
         options::PARTS,
         entries::PARTS,
+        epoll::PARTS,
         files::PARTS,
         interruptions::PARTS,
         io::PARTS,
