@@ -65,6 +65,44 @@ fn an_unsupported_call_gets_an_error_and_one_warning() {
 }
 
 #[test]
+fn each_missing_feature_names_itself_once() {
+    /// A call that fails on a node, and a part of its warning.
+    const FEATURES: [(&str, &str); 16] = [
+        ("posix_openpt(O_RDWR)", "a pseudo-terminal"),
+        ("open(\"/dev/fuse\", O_RDWR)", "FUSE"),
+        ("open(\"/dev/kvm\", O_RDWR)", "KVM"),
+        ("open(\"/dev/net/tun\", O_RDWR)", "a TUN device"),
+        ("setrlimit(RLIMIT_CPU, &limit)", "RLIMIT_CPU"),
+        ("setrlimit(RLIMIT_FSIZE, &limit)", "RLIMIT_FSIZE"),
+        ("setrlimit(RLIMIT_DATA, &limit)", "RLIMIT_DATA"),
+        ("setrlimit(RLIMIT_AS, &limit)", "RLIMIT_AS"),
+        ("socket(AF_VSOCK, SOCK_STREAM, 0)", "the address family 40"),
+        ("socket(AF_INET, SOCK_STREAM, 132)", "the protocol 132"),
+        ("socket(AF_INET, SOCK_RAW, 1)", "a raw socket"),
+        ("sched_setscheduler(0, SCHED_BATCH, &priority)", "the policy 3"),
+        ("mknod(\"null\", S_IFCHR, 259)", "mknod of a device"),
+        ("unshare(CLONE_NEWUSER)", "unshare"),
+        ("mlockall(MCL_CURRENT)", "mlockall"),
+        ("ptrace(PTRACE_TRACEME, 0, 0, 0)", "ptrace"),
+    ];
+    child::enter(|| {
+        let directory = tempfile::tempdir().unwrap();
+        let headers = "fcntl sched stdlib sys/mman sys/ptrace sys/resource sys/socket sys/stat".split(' ');
+        let headers: Vec<_> = headers.map(|name| format!("#include <{name}.h>\n")).collect();
+        let calls = FEATURES.map(|(call, _)| format!("if ({call} != -1) return __LINE__;\n")).concat();
+        let source = format!(
+            "{}struct rlimit limit = {{9, 9}}; struct sched_param priority; int main(void) {{ {calls}{calls} }}",
+            headers.concat()
+        );
+        output(1, Program::executable(compile(directory.path(), "probe", &source, &["-D_GNU_SOURCE"])));
+    });
+    require!(support());
+    let warnings = warnings();
+    let is_expected = warnings.iter().zip(FEATURES).all(|(warning, (_, name))| warning.contains(name));
+    assert!(is_expected && warnings.len() == FEATURES.len(), "{warnings:#?}");
+}
+
+#[test]
 fn an_option_makes_an_unsupported_call_a_failure() {
     child::enter(|| _ = call!(SYS_fcntl, fd(&std::io::stdin()), 999));
     require!(support());

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::arguments::{Flags, Ptr, Text, timespec};
 use super::identity::users;
 use super::time::{after, to_monotonic};
-use super::{RESTART, unsupported};
+use super::{RESTART, refused, unsupported};
 use crate::linux::kernel::{FutexWord, Thread, Wait, Wakeup};
 use crate::linux::process::{self, Resumption, with_kernel};
 use crate::linux::sys::machine::{memory, personality};
@@ -191,7 +191,11 @@ pub(super) fn sched_getscheduler(thread: u32) -> Result<i32, Errno> {
 /// Nodes have only the default policy.
 pub(super) fn sched_setscheduler(thread: u32, policy: i32, priority: Ptr<i32>) -> Result<(), Errno> {
     sched_get_priority_min(policy & !libc::SCHED_RESET_ON_FORK)?;
-    if policy == libc::SCHED_OTHER { sched_setparam(thread, priority) } else { Err(libc::EPERM) }
+    if policy == libc::SCHED_OTHER {
+        sched_setparam(thread, priority)
+    } else {
+        Err(refused(&format!("sched_setscheduler with the policy {policy}"), libc::EPERM))
+    }
 }
 
 pub(super) fn sched_getparam(thread: u32, priority: Ptr<i32>) -> Result<(), Errno> {

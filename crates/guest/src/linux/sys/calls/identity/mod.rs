@@ -5,6 +5,7 @@
 pub(super) mod users;
 
 use super::arguments::{Flags, Plain, Ptr};
+use super::refused;
 use super::time::read_clock;
 use crate::linux::process::with_kernel;
 use crate::linux::wire::Errno;
@@ -52,20 +53,26 @@ pub(super) fn prlimit64(
     old: Ptr<[u64; 2]>,
 ) -> Result<(), Errno> {
     if process != 0 && process != with_kernel(|kernel| kernel.process.id) {
-        return Err(libc::ESRCH);
+        let exists = with_kernel(|kernel| kernel.find_process(process).is_some());
+        return Err(if exists { refused("prlimit of another process", libc::ESRCH) } else { libc::ESRCH });
     }
     if resource > libc::RLIMIT_RTTIME {
         return Err(libc::EINVAL);
     }
     let before = with_kernel(|kernel| kernel.process.limit(resource));
     if let Some(limits) = new.read_optional()? {
-        // The kernel would not enforce these.
-        let is_quota =
-            matches!(resource, libc::RLIMIT_CPU | libc::RLIMIT_FSIZE | libc::RLIMIT_DATA | libc::RLIMIT_AS);
-        if is_quota && limits != before {
-            return Err(libc::EPERM);
+        if let Some((_, name)) = QUOTAS.iter().find(|(quota, _)| *quota == resource && limits != before) {
+            return Err(refused(&format!("a change of {name}"), libc::EPERM));
         }
         with_kernel(|kernel| kernel.process.set_limit(resource, limits))?;
     }
     old.write_optional(before)
 }
+
+/// The limits that the kernel would not enforce.
+const QUOTAS: [(u32, &str); 4] = [
+    (libc::RLIMIT_CPU, "RLIMIT_CPU"),
+    (libc::RLIMIT_FSIZE, "RLIMIT_FSIZE"),
+    (libc::RLIMIT_DATA, "RLIMIT_DATA"),
+    (libc::RLIMIT_AS, "RLIMIT_AS"),
+];

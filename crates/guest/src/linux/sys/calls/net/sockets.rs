@@ -12,7 +12,7 @@ use crate::linux::sys::calls::arguments::{Bytes, Fd, Flags, Mode, Ptr};
 use crate::linux::sys::calls::fs::entries;
 use crate::linux::sys::calls::fs::path::Path;
 use crate::linux::sys::calls::waiting::{OnSignal, deadline, holding, receive, until_ready};
-use crate::linux::sys::calls::{COMMON_FLAGS, install, install_pair, unsupported};
+use crate::linux::sys::calls::{COMMON_FLAGS, install, install_pair, refused, unsupported};
 use crate::linux::wire::{Errno, NewEntry, Report};
 
 pub(crate) fn socket(family: i32, kind: Flags, protocol: i32) -> Result<i32, Errno> {
@@ -263,14 +263,16 @@ fn describe(call: &str, family: i32, kind: Flags, protocol: i32) -> Result<(Fami
         libc::AF_INET6 => Family::V6,
         libc::AF_UNIX => Family::Unix,
         libc::AF_NETLINK if protocol == libc::NETLINK_ROUTE => return Ok((Family::Netlink, false)),
-        _ => return Err(libc::EAFNOSUPPORT),
+        _ => return Err(refused(&format!("a socket of the address family {family}"), libc::EAFNOSUPPORT)),
     };
     match (kind.0 & !COMMON_FLAGS, protocol) {
         (libc::SOCK_STREAM, 0 | libc::IPPROTO_TCP) => Ok((family, true)),
         (libc::SOCK_DGRAM, 0 | libc::IPPROTO_UDP) => Ok((family, false)),
         (libc::SOCK_SEQPACKET, 0) if family == Family::Unix => Ok((family, true)),
-        (libc::SOCK_STREAM | libc::SOCK_DGRAM | libc::SOCK_SEQPACKET, _) => Err(libc::EPROTONOSUPPORT),
-        (libc::SOCK_RAW, _) => Err(libc::EPERM),
+        (libc::SOCK_STREAM | libc::SOCK_DGRAM | libc::SOCK_SEQPACKET, _) => {
+            Err(refused(&format!("a socket with the protocol {protocol}"), libc::EPROTONOSUPPORT))
+        }
+        (libc::SOCK_RAW, _) => Err(refused("a raw socket", libc::EPERM)),
         (kind, _) => Err(unsupported(format!("{call} with type {kind}"), libc::ESOCKTNOSUPPORT)),
     }
 }
