@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::time::SystemTime;
 
-use samestep_test_support::require;
+use samestep_test_support::{c, require};
 use serde_json::{Value, json};
 
 use crate::crash::{directory, report};
@@ -159,4 +159,20 @@ fn a_move_across_a_mount_point_is_a_copy() {
     record["crash"]["mounts"] = json!([project.path("other").canonicalize().unwrap()]);
     project.write("sim-failures/1/project.json", &record.to_string());
     project.expect("replay sim-failures/1 --strace", 1, "cross-device");
+}
+
+#[test]
+fn the_stores_to_a_mapped_file_that_appends_keep_their_offsets() {
+    let project = require!(directory());
+    let source = r#"
+        #include <fcntl.h>
+        #include <sys/mman.h>
+        int main(void) {
+            char *bytes = mmap(0, 4, PROT_WRITE, MAP_SHARED, open("data", O_RDWR | O_APPEND), 0);
+            bytes[1] = 'd';
+            return msync(bytes, 4, MS_SYNC);
+        }"#;
+    c::compile(&project.path(""), "save", source, &[]);
+    project.write("data", "old\n");
+    project.expect("crash --check 'case $(cat data) in old | odd) ;; *) exit 1 ;; esac' ./save", 0, "PASSED");
 }

@@ -126,6 +126,8 @@ pub enum FileRequest {
     Allocate {
         length: u64,
     },
+    /// From now on, only the writes that ask for it append. `EOPNOTSUPP` if the storage cannot do that.
+    StopAppending,
     /// Count the pages of zeros in this range as holes.
     NoteHole {
         start: u64,

@@ -27,7 +27,7 @@ struct Open {
     disk: MemoryDisk,
     node: NodeId,
     access: Access,
-    is_append: bool,
+    is_append: Cell<bool>,
     is_closed: Cell<bool>,
     /// Whether a sync failed. Later syncs then fail too, because it is unknown which data is durable.
     is_poisoned: Cell<bool>,
@@ -63,7 +63,7 @@ impl MemoryFile {
             disk: disk.clone(),
             node,
             access: options.access(),
-            is_append: options.is_append(),
+            is_append: Cell::new(options.is_append()),
             is_closed,
             is_poisoned,
         };
@@ -115,7 +115,7 @@ impl Open {
     fn write(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
         self.check_writable()?;
         self.disk.change(|tree| {
-            let offset = if self.is_append { tree.bytes(self.node).len() as u64 } else { offset };
+            let offset = if self.is_append.get() { tree.bytes(self.node).len() as u64 } else { offset };
             tree.write(self.node, bytes, offset)
         })
     }
@@ -229,6 +229,11 @@ impl File for MemoryFile {
 
     fn simulated_extent(&self, offset: u64) -> Option<Range<u64>> {
         Some(self.open.disk.with_tree(|tree| tree.extent(self.open.node, offset)))
+    }
+
+    fn stop_appending(&self) -> bool {
+        self.open.is_append.set(false);
+        true
     }
 
     fn note_hole(&self, range: Range<u64>) {

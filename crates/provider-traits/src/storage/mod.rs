@@ -342,6 +342,12 @@ pub trait File: Clone + 'static {
     #[doc(hidden)]
     fn note_mapped_writes(&self, _are_in_flight: bool) {}
 
+    /// Undoes [`OpenOptions::append`] for a simulated file, and returns whether it could. For samestep-guest.
+    #[doc(hidden)]
+    fn stop_appending(&self) -> bool {
+        false
+    }
+
     /// Syncs only the pages of a simulated file that overlap a range, for samestep-guest. `None` if the file cannot.
     #[doc(hidden)]
     fn simulated_range_sync(&self, _range: std::ops::Range<u64>) -> Option<Simulated<()>> {

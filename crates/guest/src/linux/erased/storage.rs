@@ -52,6 +52,7 @@ pub(crate) trait File {
     fn set_attributes(&self, attributes: Attributes) -> BoxFuture<io::Result<()>>;
     fn simulated_layout(&self, window_bytes: u64) -> Option<Layout>;
     fn simulated_extent(&self, offset: u64) -> Option<Range<u64>>;
+    fn stop_appending(&self) -> bool;
     fn note_hole(&self, range: Range<u64>);
     fn note_mapped_writes(&self, are_in_flight: bool);
 }
@@ -189,6 +190,10 @@ impl<T: traits::File> File for T {
 
     fn simulated_extent(&self, offset: u64) -> Option<Range<u64>> {
         self.simulated_extent(offset)
+    }
+
+    fn stop_appending(&self) -> bool {
+        self.stop_appending()
     }
 
     fn note_hole(&self, range: Range<u64>) {

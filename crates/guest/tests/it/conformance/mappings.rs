@@ -1,7 +1,7 @@
 //! Memory, and files in it.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use libc::{MAP_PRIVATE, MAP_SHARED, PROT_READ, PROT_WRITE};
 use super::{Report, conformance};
 use crate::raw::{call, fd, file_with, peek, poke};
 
-conformance!(read_only, writable, growing, large, anonymous, persistent_memory);
+conformance!(read_only, writable, appending, growing, large, anonymous, persistent_memory);
 
 fn map(file: &File, length: i64, protection: i32, flags: i32) -> io::Result<i64> {
     call!(SYS_mmap, 0, length, protection, flags, fd(file), 0)
@@ -65,6 +65,30 @@ fn writable(report: &mut Report, _: &Path) {
     poke(one, 6);
     call!(SYS_munmap, one, 8192).and_then(|_| call!(SYS_munmap, other, 8192)).unwrap();
     report.add("closed and unmapped", stored());
+}
+
+/// `O_APPEND` moves only the writes of a file, and only while it is set.
+fn appending(report: &mut Report, _: &Path) {
+    let open = |name| {
+        fs::write(name, b"pears").unwrap();
+        File::options().read(true).append(true).open(name).unwrap()
+    };
+    for (name, protection) in [("mapped", PROT_READ | PROT_WRITE), ("made writable", PROT_READ)] {
+        let mut file = open(name);
+        let start = map(&file, 4096, protection, MAP_SHARED).unwrap();
+        call!(SYS_mprotect, start, 4096, PROT_READ | PROT_WRITE).unwrap();
+        poke(start, b'b');
+        file.write_all(b"!").and_then(|()| file.write_all_at(b"?", 1)).unwrap();
+        poke(start + 5, b'.');
+        call!(SYS_msync, start, 4096, libc::MS_SYNC).and_then(|_| call!(SYS_munmap, start, 4096)).unwrap();
+        report.add(name, fs::read(name));
+    }
+    let (mut file, hole) = (open("punched"), libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_KEEP_SIZE);
+    call!(SYS_fallocate, fd(&file), hole, 1, 2).and_then(|_| file.write(b"!")).unwrap();
+    report.add("punched", fs::read("punched"));
+    let file = open("flag removed");
+    call!(SYS_fcntl, fd(&file), libc::F_SETFL, 0).and_then(|_| file.write_at(b"b", 0)).unwrap();
+    report.add("flag removed", fs::read("flag removed"));
 }
 
 fn growing(report: &mut Report, _: &Path) {

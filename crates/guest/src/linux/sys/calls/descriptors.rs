@@ -7,7 +7,7 @@ use super::fs::{contents, locks};
 use super::net::interfaces;
 use super::waiting::{OnSignal, holding, until_ready};
 use super::{COMMON_FLAGS, install, install_pair, unsupported};
-use crate::linux::kernel::{Contents, FileId, Files, ready};
+use crate::linux::kernel::{FileId, Files, ready};
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::machine::personality;
 use crate::linux::wire::Errno;
@@ -158,20 +158,20 @@ pub(super) fn eventfd2(value: u32, flags: Flags) -> Result<i32, Errno> {
 
 fn set_status_flags(file: FileId, flags: Flags) -> i32 {
     const OF_FILES: i32 = libc::O_APPEND | libc::O_DIRECT | libc::O_NOATIME;
-    let stops_appending = with_files(|files| {
-        files.set_nonblocking(file, flags.has(libc::O_NONBLOCK));
-        files.notification(file).is_on = flags.has(libc::O_ASYNC);
-        files.show_append(file, flags.has(libc::O_APPEND));
-        files.named(file).is_ok_and(|file| {
-            let before = file.flags;
-            file.flags = before & !OF_FILES | flags.0 & OF_FILES;
-            matches!(file.contents, Contents::Disk(_)) && before & !file.flags & libc::O_APPEND != 0
-        })
+    holding(file, || {
+        if !flags.has(libc::O_APPEND) && !contents::allow_offsets(file) {
+            // Few programs check this call, and after an error their writes would go to other offsets.
+            process::end_not_implemented("fcntl with flags that remove O_APPEND".into());
+        }
+        with_files(|files| {
+            files.set_nonblocking(file, flags.has(libc::O_NONBLOCK));
+            files.notification(file).is_on = flags.has(libc::O_ASYNC);
+            files.show_append(file, flags.has(libc::O_APPEND));
+            if let Ok(file) = files.named(file) {
+                file.flags = file.flags & !OF_FILES | flags.0 & OF_FILES;
+            }
+        });
     });
-    if stops_appending {
-        // Few programs check this call, and after an error their writes would go to other offsets.
-        process::end_not_implemented("fcntl with flags that remove O_APPEND".into());
-    }
     0
 }
 

@@ -114,15 +114,6 @@ pub(super) const KNOWN: &[Known] = &[
     // Paths and descriptors: limits that guest's README lists.
     Known {
         generator: "paths",
-        reason: "A file with `O_APPEND` has no writable shared mapping, and no hole can be punched. A node warns.",
-        applies: |it| {
-            paths::may_append(it)
-                && (it.step.contains("is_shared: true, writes: true") && it.node == "EACCES"
-                    || it.step.contains("Allocate(0o3") && it.node == "EOPNOTSUPP")
-        },
-    },
-    Known {
-        generator: "paths",
         reason: "The mode of a pipe without a name stays the same.",
         applies: |it| {
             paths::has_done(it, &["Pipe"])

@@ -125,6 +125,7 @@ pub struct Fill {
 enum Event {
     Call(Box<Call>),
     Close(u32),
+    StopAppending(FileId),
 }
 
 #[derive(Clone, Debug)]
@@ -248,6 +249,16 @@ impl Disks {
             && (!are_in_flight || last.action == Action::Output && last.time == now.since_start())
         {
             last.is_amid_stores = are_in_flight;
+        }
+    }
+
+    /// Makes the later writes of an open file use their offsets, also in a walk of the recording.
+    pub(crate) fn stop_appending(&mut self, file: FileId, now: SimTime) {
+        let disk = &mut self.nodes[file.node.0 as usize];
+        if disk.handle_mut(file).is_some_and(|handle| std::mem::take(&mut handle.is_append))
+            && let Some(recorder) = disk.recorder.as_mut().filter(|it| !it.recording.is_cut_short)
+        {
+            recorder.recording.events.push((now, Event::StopAppending(file)));
         }
     }
 

@@ -72,6 +72,10 @@ impl<'a> Walk<'a> {
                     disk.release(kernel, corruption, *handle);
                     continue;
                 }
+                Event::StopAppending(file) => {
+                    disk.handle_mut(*file).expect("a recorded file must be open again").is_append = false;
+                    continue;
+                }
                 Event::Call(call) => call,
             };
             let mut operation = Operation::new(disk.node, None, call.request.clone(), call.bytes.clone());

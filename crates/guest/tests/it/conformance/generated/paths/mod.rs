@@ -110,10 +110,6 @@ pub(super) fn has_opened(difference: &Difference, flags: i32) -> bool {
     successes(difference).any(|step| step.starts_with("Open") && flags_of(step).unwrap() & flags != 0)
 }
 
-pub(super) fn may_append(difference: &Difference) -> bool {
-    has_opened(difference, libc::O_APPEND) || has_done(difference, &["Append"])
-}
-
 /// Whether a path of the step is a descriptor itself.
 pub(super) fn names_descriptor(difference: &Difference) -> bool {
     difference.step.contains(") \"\"")

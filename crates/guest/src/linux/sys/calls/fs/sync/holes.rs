@@ -3,9 +3,8 @@
 use rustix::fs::FallocateFlags;
 
 use crate::linux::kernel::{Contents, FileId};
-use crate::linux::sys::calls::arguments::Data;
 use crate::linux::sys::calls::fs::ask_file;
-use crate::linux::sys::calls::fs::contents::{read_disk, snapshot, stat, write};
+use crate::linux::sys::calls::fs::contents::{allow_offsets, read_disk, snapshot, stat, write_in_place};
 use crate::linux::sys::calls::unsupported;
 use crate::linux::wire::{DiskReply, Errno, FileRequest, Handle};
 
@@ -18,7 +17,7 @@ pub(super) fn punch(file: FileId, start: u64, end: u64) -> Result<(), Errno> {
             return rustix::fs::fallocate(&memory.file, mode, start, end - start)
                 .map_err(rustix::io::Errno::raw_os_error);
         }
-        Contents::Disk(_) if named.flags & libc::O_APPEND != 0 => {
+        Contents::Disk(_) if !allow_offsets(file) => {
             return Err(unsupported("fallocate of a hole in a file with O_APPEND".into(), libc::EOPNOTSUPP));
         }
         Contents::Disk(handle) => handle,
@@ -35,7 +34,7 @@ pub(super) fn punch(file: FileId, start: u64, end: u64) -> Result<(), Errno> {
         for run in pages.chunk_by(|one, next| has_data(one) == has_data(next)) {
             let length = run.iter().map(|page| page.len()).sum();
             if has_data(run[0]) {
-                write(file, Data::Kernel(&vec![0; length]), Some(offset), 0)?;
+                write_in_place(file, &vec![0; length], offset)?;
             }
             offset += length as u64;
         }
