@@ -1,4 +1,4 @@
-//! Compares the README's samples with real output. The tests of the examples call this for `flaky` and `test`.
+//! Compares the samples of two READMEs with real output. The tests of the examples call this for `flaky` and `test`.
 
 use samestep_test_support::require;
 
@@ -54,7 +54,8 @@ fn shape(line: &str) -> String {
 }
 
 fn section(subcommand: &str) -> &'static str {
-    README.split_once(&format!("### `samestep {subcommand}`")).unwrap().1
+    let heading = format!("### `samestep {subcommand}`");
+    [README, README_OF_THE_COMMAND].iter().find_map(|page| page.split_once(&heading)).unwrap().1
 }
 
 /// The first code block of a language.
@@ -63,3 +64,4 @@ fn block<'a>(text: &'a str, language: &str) -> &'a str {
 }
 
 const README: &str = include_str!("../../../README.md");
+const README_OF_THE_COMMAND: &str = include_str!("../../README.md");
