@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use super::Outbox;
 use crate::error::Error;
 use crate::event::Event;
-use crate::store::positions::Found;
+use crate::store::reader::positions::Found;
 
 /// The events of one topic in a part of the log.
 #[derive(Debug)]

@@ -25,8 +25,6 @@ mod directory;
 pub(crate) mod feed;
 mod full_disk;
 pub(crate) mod import;
-pub(crate) mod positions;
-mod read_pool;
 pub(crate) mod reader;
 mod repairs;
 #[cfg(feature = "openraft")]

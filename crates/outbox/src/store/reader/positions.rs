@@ -10,7 +10,7 @@ use bytes::Bytes;
 use samestep_emission::backlog::Event;
 use samestep_wal::{Index, ReadError};
 
-use super::reader::lock;
+use super::lock;
 
 #[derive(Debug, Default)]
 pub(super) struct Positions {

@@ -1,5 +1,8 @@
 //! Reads records for consumers and peers, and notes corruption.
 
+mod pool;
+pub(crate) mod positions;
+
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;
@@ -10,8 +13,8 @@ use samestep_wal::{Index, ReadError, Wal};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-use super::positions::{Found, Positions};
-use super::read_pool::ReadPool;
+use self::pool::ReadPool;
+use self::positions::{Found, Positions};
 use super::repairs::Repairs;
 use crate::error::Error;
 

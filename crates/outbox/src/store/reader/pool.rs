@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-use super::reader::{READS_MAX, lock};
+use super::{READS_MAX, lock};
 
 #[derive(Clone, Default)]
 pub(super) struct ReadPool(Arc<Mutex<Queue>>);
