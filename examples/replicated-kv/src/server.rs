@@ -152,7 +152,7 @@ async fn subscribe<P: Providers>(
         let Either::Left((event, _)) = select(pin!(watch.next()), reads.try_next()).await else { break };
         match event.as_ref().map(|change| decode(change)) {
             Ok(Some((key, value))) if is_all => {
-                output = frame(&[Some(b"pmessage"), Some(b"*"), Some(key), value], 0)
+                output = frame(&[Some(b"pmessage"), Some(b"*"), Some(key), value], 0);
             }
             Ok(Some((key, value))) => output = frame(&[Some(b"message"), Some(key), value], 0),
             Ok(None) | Err(WatchError::NoLeader { .. }) => {}
