@@ -32,6 +32,7 @@ fn main() {
 }
 
 #[cfg(target_os = "linux")]
+#[expect(clippy::disallowed_methods, reason = "an operator needs the process id to end a node")]
 fn run(Arguments { dir, id, listen, founders, secret_file }: Arguments) -> Result<(), Error> {
     use samestep_provider_traits::{NetworkProvider, Providers};
     use samestep_replica::{Options, Replica};
