@@ -1,4 +1,5 @@
-//! A world in steady state does not allocate for timers, wake-ups, polls, messages or decisions.
+//! A world in steady state does not allocate for timers, wake-ups, polls, messages or decisions, and the cost
+//! of a disk operation does not grow with the files beside it.
 
 mod alloc;
 
@@ -129,4 +130,35 @@ fn a_write_allocates_only_its_bytes_and_reads_and_syncs_allocate_nothing() {
     assert!(written > 1000 && events >= 3 * written, "{written} writes, {events} events");
     // A write that began before the end may not be counted yet.
     assert!(allocations <= written + 1, "{allocations} for {written} writes");
+}
+
+/// Each name is an allocation, so the count shows whether a sync has copied the names that did not change.
+#[test]
+fn a_directory_sync_costs_as_much_as_its_changes() {
+    let [beside_few, beside_many] = [100, 3000].map(|files| {
+        let (world, [node]) = world_of_nodes();
+        let (inside, counted) = (node.clone(), Rc::new(Cell::new(None)));
+        let result = Rc::clone(&counted);
+        let work = async move {
+            let storage = inside.storage();
+            let create = async |name: &str| {
+                storage.open(name.as_ref(), OpenOptions::read_write().create()).await.unwrap();
+            };
+            for number in 0..files {
+                create(&number.to_string()).await;
+            }
+            storage.sync_dir(".".as_ref()).await.unwrap();
+            let before = allocations();
+            for _ in 0..50 {
+                create("new").await;
+                storage.rename("new".as_ref(), "current".as_ref()).await.unwrap();
+                storage.sync_dir(".".as_ref()).await.unwrap();
+            }
+            counted.set(Some(allocations() - before));
+        };
+        drop(node.task().spawn("writer", work));
+        world.run_until(SimTime::ZERO.after(Duration::from_secs(3600)));
+        result.get().unwrap()
+    });
+    assert!(beside_many < 2 * beside_few, "{beside_few} and {beside_many} allocations");
 }

@@ -77,7 +77,10 @@ impl Tree {
             });
         }
         let next_inode = self.next_inode.max(like.next_inode);
-        Self { inodes, next_inode, numbers: like.numbers.unused(), ..Self::new(like.sector_bytes, like.now) }
+        let numbers = like.numbers.unused();
+        let mut copy = Self { inodes, next_inode, numbers, ..Self::new(like.sector_bytes, like.now) };
+        copy.index_names();
+        copy
     }
 
     /// A hash of all paths with their inode numbers, modes, owners and contents.

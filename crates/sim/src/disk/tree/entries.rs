@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use samestep_provider_traits::{Attributes, NewEntry, simulator};
 
-use super::durability::Change;
+use super::change::Change;
 use super::inode::{Inode, Kind, SEARCH, WRITE};
 use super::{DIRECTORY_MODE, InodeId, Name, ROOT, Tree};
 use crate::disk::contents::Contents;
@@ -105,7 +105,8 @@ impl Tree {
             if is_last {
                 self.set_attributes(id, attributes);
             }
-            self.durable_mut(directory).insert(name.1.clone(), id);
+            self.durable_entries.remove(&name);
+            self.stat_mut(id).durable_name = Some(name.clone());
             self.entries_mut(directory).insert(name.1, id);
             self.count_link(directory, id, 1);
             directory = id;
@@ -122,7 +123,7 @@ impl Tree {
         if let Some(source) = other.peek(path).filter(|inode| other.has_file(*inode)) {
             self.create_dir_all(path.parent().unwrap_or(path))?;
             let mut copy = other.inodes[&source].clone();
-            copy.clear_links();
+            copy.clear_names();
             self.add(self.free_name(path)?, copy);
         }
         Ok(())
@@ -197,7 +198,6 @@ impl Tree {
         let name = self.split(path)?;
         self.set_entry(&name, None);
         self.changes.push(Change::new(inode, Some(name), None));
-        self.has_removed_dirs = true;
         Ok(())
     }
 
@@ -214,16 +214,6 @@ impl Tree {
         }
         self.user = None;
         self.preloaded.retain(|path| tops.iter().any(|top| path.starts_with(top)));
-    }
-
-    /// Changes the link counts for an entry of `directory`. The `..` of a subdirectory is a link, too.
-    pub(super) fn count_link(&mut self, directory: InodeId, inode: InodeId, change: i64) {
-        for id in
-            [Some(self.resolve(inode)), self.is_directory(inode).then_some(directory)].into_iter().flatten()
-        {
-            let links = &mut self.stat_mut(id).links;
-            *links = links.checked_add_signed(change).expect("each entry must be counted as a link");
-        }
     }
 
     fn permit_move(&self, inode: InodeId, from: &Name, to: &Name) -> io::Result<()> {
@@ -258,7 +248,13 @@ impl Tree {
     fn allocate(&mut self, inode: Inode) -> InodeId {
         let id = self.next_inode;
         self.next_inode += 1;
+        if let Inode::File(file) = &inode
+            && let Some(original) = file.original()
+        {
+            self.count_reference(original, 1);
+        }
         self.inodes.insert(id, inode);
+        self.unreferenced.insert(id);
         id
     }
 
@@ -287,6 +283,7 @@ impl Tree {
         } else {
             self.entries_mut(*directory).remove(name)
         };
+        self.durable_entries.entry((*directory, name.clone())).or_insert(before);
         for changed in [inode, before].into_iter().flatten() {
             self.stat_mut(self.resolve(changed)).changed = self.now;
         }

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use samestep_provider_traits::simulator::{Owner, User};
 use samestep_provider_traits::{Attributes, FileKind, Metadata};
 
-use super::InodeId;
+use super::{InodeId, Name};
 use crate::disk::contents::Contents;
 use crate::kernel::time::SimTime;
 
@@ -18,7 +18,7 @@ pub(in crate::disk) type Entries = BTreeMap<OsString, InodeId>;
 #[derive(Clone, Debug)]
 #[expect(clippy::large_enum_variant, reason = "most inodes are files")]
 pub(super) enum Inode {
-    Dir { entries: Entries, durable: Entries, stat: Stat },
+    Dir { entries: Entries, stat: Stat },
     File(FileInode),
 }
 
@@ -47,7 +47,7 @@ pub(super) enum Kind {
     Alias(InodeId),
 }
 
-/// Permissions, times and link count. Only the ext4 model rolls back permissions and modification times in a power cut.
+/// Permissions, times and names. Only the ext4 model rolls back permissions and modification times in a power cut.
 #[derive(Clone, Debug)]
 pub(super) struct Stat {
     pub(super) mode: u32,
@@ -60,13 +60,16 @@ pub(super) struct Stat {
     pub(super) changed: SystemTime,
     accessed: SystemTime,
     pub(super) links: u64,
+    /// Number of current entries and of aliases that refer to this inode itself.
+    pub(super) references: u32,
+    pub(super) durable_name: Option<Name>,
 }
 
 impl Inode {
     /// An empty directory. Its only link is `.`.
     pub(super) fn directory(mode: u32, now: SystemTime) -> Self {
         let stat = Stat { links: 1, ..Stat::new(mode, now) };
-        Self::Dir { entries: Entries::new(), durable: Entries::new(), stat }
+        Self::Dir { entries: Entries::new(), stat }
     }
 
     pub(super) fn file(kind: Kind, contents: Contents, mode: u32, now: SystemTime) -> Self {
@@ -81,18 +84,15 @@ impl Inode {
         })
     }
 
-    /// A copy in which everything is durable, as if it was created at `now`.
+    /// A copy with durable contents and no names, as if it was created at `now`.
     pub(super) fn durable_copy(&self, sector_bytes: usize, now: SystemTime) -> Self {
-        let &Stat { mode, owner, links, .. } = self.stat();
+        let &Stat { mode, owner, .. } = self.stat();
         let mut copy = match self {
-            Self::Dir { entries, .. } => {
-                Self::Dir { entries: entries.clone(), durable: entries.clone(), stat: Stat::new(mode, now) }
-            }
+            Self::Dir { entries, .. } => Self::Dir { entries: entries.clone(), stat: Stat::new(mode, now) },
             Self::File(file) => {
                 Self::file(file.kind.clone(), file.contents.durable_copy(sector_bytes), mode, now)
             }
         };
-        copy.stat_mut().links = links;
         copy.stat_mut().owner = owner;
         copy
     }
@@ -111,8 +111,10 @@ impl Inode {
         stat
     }
 
-    pub(super) fn clear_links(&mut self) {
+    pub(super) fn clear_names(&mut self) {
         self.stat_mut().links = self.is_directory().into();
+        self.stat_mut().references = 0;
+        self.stat_mut().durable_name = None;
     }
 
     /// The metadata, without the id.
@@ -157,6 +159,8 @@ impl Stat {
             changed: now,
             accessed: now,
             links: 0,
+            references: 0,
+            durable_name: None,
         }
     }
 

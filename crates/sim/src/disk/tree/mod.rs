@@ -1,11 +1,13 @@
-//! The directory tree of a disk. Each directory has its current and its durable entries. A list has the changes between
-//! them.
+//! The directory tree of a disk. Each directory has its current entries. A map has the durable entries that may
+//! differ from those, and a list has the changes between them.
 
+mod change;
 pub(super) mod copy;
 mod durability;
 mod entries;
 mod inode;
 mod numbers;
+mod references;
 pub(super) mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +20,7 @@ use std::time::SystemTime;
 use samestep_provider_traits::simulator::{Owner, User};
 use samestep_provider_traits::{Access, Attributes, Creation, DirEntry, Metadata, OpenOptions};
 
-use durability::Change;
+use change::Change;
 use inode::{Entries, FileInode, Inode, Kind, READ, SEARCH, Stat, WRITE};
 use numbers::Numbers;
 
@@ -46,9 +48,11 @@ pub(super) struct Tree {
     pub(super) numbers: Numbers,
     /// Changes of names that are not durable yet, oldest first.
     changes: Vec<Change>,
+    /// The durable entry of each name that has changed since its directory was synced. All other entries are durable.
+    durable_entries: BTreeMap<Name, Option<InodeId>>,
+    /// The inodes that no current entry or hard link refers to. They are kept for their users, or for a power cut.
+    unreferenced: BTreeSet<InodeId>,
     sector_bytes: usize,
-    /// Whether a removed directory is still kept.
-    has_removed_dirs: bool,
     /// Whether other nodes use the files, so that a power cut does not close them.
     pub(super) keeps_open_files: bool,
     exchange_count: u64,
@@ -69,8 +73,9 @@ impl Tree {
             next_inode: ROOT + 1,
             numbers: Numbers::default(),
             changes: Vec::new(),
+            durable_entries: BTreeMap::new(),
+            unreferenced: BTreeSet::new(),
             sector_bytes,
-            has_removed_dirs: false,
             keeps_open_files: false,
             exchange_count: 0,
             preloaded: BTreeSet::new(),
@@ -314,13 +319,6 @@ impl Tree {
     fn entries_mut(&mut self, dir: InodeId) -> &mut Entries {
         match self.inodes.get_mut(&dir) {
             Some(Inode::Dir { entries, .. }) => entries,
-            _ => unreachable!("a directory is kept while an entry or a change refers to it"),
-        }
-    }
-
-    fn durable_mut(&mut self, dir: InodeId) -> &mut Entries {
-        match self.inodes.get_mut(&dir) {
-            Some(Inode::Dir { durable, .. }) => durable,
             _ => unreachable!("a directory is kept while an entry or a change refers to it"),
         }
     }

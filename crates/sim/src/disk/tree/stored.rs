@@ -25,7 +25,6 @@ struct StoredInode {
     kind: StoredKind,
     mode: u32,
     owner: Option<[u32; 2]>,
-    links: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -53,7 +52,9 @@ impl Tree {
     pub(in crate::disk) fn load(stored: StoredTree, bytes: &[u8]) -> Self {
         let StoredTree { inodes, next_inode, sector_bytes } = stored;
         let inodes = inodes.into_iter().map(|(id, inode)| (id, inode.load(sector_bytes, bytes))).collect();
-        Self { inodes, next_inode, ..Self::new(sector_bytes, SystemTime::UNIX_EPOCH) }
+        let mut tree = Self { inodes, next_inode, ..Self::new(sector_bytes, SystemTime::UNIX_EPOCH) };
+        tree.index_names();
+        tree
     }
 }
 
@@ -77,7 +78,7 @@ impl StoredInode {
             },
         };
         let stat = inode.stat();
-        Self { kind, mode: stat.mode, owner: stat.owner.map(|it| [it.user, it.group]), links: stat.links }
+        Self { kind, mode: stat.mode, owner: stat.owner.map(|it| [it.user, it.group]) }
     }
 
     fn load(self, sector_bytes: usize, bytes: &[u8]) -> Inode {
@@ -86,9 +87,8 @@ impl StoredInode {
         let mut inode = match self.kind {
             StoredKind::Directory(stored) => {
                 let mut directory = Inode::directory(self.mode, SystemTime::UNIX_EPOCH);
-                if let Inode::Dir { entries, durable, .. } = &mut directory {
+                if let Inode::Dir { entries, .. } = &mut directory {
                     entries.extend(stored);
-                    durable.clone_from(entries);
                 }
                 directory
             }
@@ -102,7 +102,6 @@ impl StoredInode {
             StoredKind::Alias(original) => empty(Kind::Alias(original)),
         };
         inode.stat_mut().owner = self.owner.map(|[user, group]| Owner { user, group });
-        inode.stat_mut().links = self.links;
         inode
     }
 }
