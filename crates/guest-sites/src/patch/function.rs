@@ -45,7 +45,7 @@ impl<'a> Function<'a> {
 
     /// The site at the start of the function.
     pub(super) fn entry(&self) -> Found<'a> {
-        self.found(Kind::Function, 0, self.displaced_count(0, self.instructions.len()))
+        self.found(Kind::Function, 0, self.displaced_count(0, &[]))
     }
 
     pub(super) fn sites(&self, group: Group) -> Vec<Found<'a>> {
@@ -56,44 +56,86 @@ impl<'a> Function<'a> {
                     self.instructions[..end].binary_search_by_key(&jump.near_branch_target(), Instruction::ip)
                 && !leaves_at_once(&self.instructions[start..end])
             {
-                let body = &mut kinds[start..end];
-                body.iter_mut()
-                    .filter(|kind| **kind == Some(Kind::Atomic))
-                    .for_each(|kind| *kind = Some(Kind::Retry));
-                if body.iter().all(Option::is_none) && polling::is_polling(&self.instructions[start..end]) {
-                    body[0] = Some(Kind::Poll);
-                }
+                self.watch_loop(start..end, &mut kinds);
             }
         }
-        let mut sites = Vec::new();
-        let mut next_site = kinds.len();
-        for (index, kind) in kinds.iter().enumerate().rev() {
-            let Some(kind) = *kind else { continue };
+        let site = |(index, kind): (usize, &Option<Kind>)| {
+            let kind = (*kind)?;
             match (group, matches!(kind, Kind::Counter | Kind::CounterAndCpu | Kind::Random)) {
-                (Group::Machine, true) => sites.push(self.found(kind, index, 1)),
-                (Group::Threads, false) => {
-                    sites.push(self.found(kind, index, self.displaced_count(index, next_site)));
-                }
-                _ => {}
+                (Group::Machine, true) => Some(self.found(kind, index, 1)),
+                (Group::Threads, false) => Some(self.found(kind, index, self.displaced_count(index, &kinds))),
+                _ => None,
             }
-            next_site = index;
-        }
-        sites.reverse();
-        sites
+        };
+        kinds.iter().enumerate().filter_map(site).collect()
     }
 
-    /// The number of instructions from `start` on, and before `end`, that a jump replaces. 1 if there is no space.
-    fn displaced_count(&self, start: usize, end: usize) -> usize {
+    /// Gives a loop that may spin a site that stays, so that the kernel sees it spin. `body` ends before the jump back.
+    ///
+    /// A site without space for a jump traps in each iteration, so such a site stays only as the last resort.
+    fn watch_loop(&self, body: Range<usize>, kinds: &mut [Option<Kind>]) {
+        let code = &self.instructions[body.clone()];
+        let is_short_atomic =
+            |index: &usize| kinds[*index] == Some(Kind::Atomic) && !self.has_space(*index, kinds);
+        let short_atomics: Vec<usize> = body.clone().filter(is_short_atomic).collect();
+        let is_polling = kinds[body.clone()].iter().all(Option::is_none) && polling::is_polling(code);
+        if short_atomics.is_empty() && !is_polling {
+            return;
+        }
+        let places = self.run_in_each_iteration(body);
+        let is_watcher = |index: &usize| matches!(kinds[*index], Some(Kind::Atomic | Kind::Poll));
+        if places.iter().copied().filter(is_watcher).any(|index| self.has_space(index, kinds)) {
+            return;
+        }
+        let is_free = |index: &&usize| !self.is_taken(**index, kinds) && self.has_space(**index, kinds);
+        // A loop with a call may just as well iterate over a collection.
+        let is_tight = is_polling && code.iter().all(|it| it.mnemonic() != Mnemonic::Call);
+        match places.iter().find(is_free).or(places.first().filter(|_| is_tight)) {
+            Some(&place) => kinds[place] = Some(Kind::Poll),
+            None => short_atomics.into_iter().for_each(|index| kinds[index] = Some(Kind::Retry)),
+        }
+    }
+
+    /// The instructions before a loop's first branch and from its last jump target on, if a stub can begin with them.
+    fn run_in_each_iteration(&self, body: Range<usize>) -> Vec<usize> {
+        use FlowControl::{Call, IndirectCall, Next};
+        let flow = |index: usize| self.instructions[index].flow_control();
+        let first_branch = body.clone().find(|index| !matches!(flow(*index), Next | Call | IndirectCall));
+        let last_target = (body.start..=body.end).rfind(|index| self.is_target(*index));
+        let is_always_run = |index| {
+            first_branch.is_none_or(|branch| index < branch)
+                || last_target.is_some_and(|target| index >= target)
+        };
+        body.filter(|index| is_always_run(*index) && flow(*index) == Next).collect()
+    }
+
+    /// Whether a jump may lead to the instruction.
+    fn is_target(&self, index: usize) -> bool {
+        self.targets.as_ref().is_none_or(|targets| targets.contains(&self.instructions[index].ip()))
+    }
+
+    /// Whether the instruction is a site, or the jump of an earlier site replaces it.
+    fn is_taken(&self, index: usize, kinds: &[Option<Kind>]) -> bool {
+        let site = (index.saturating_sub(JUMP_BYTES)..=index).rfind(|site| kinds[*site].is_some());
+        site.is_some_and(|site| site + self.displaced_count(site, kinds) > index)
+    }
+
+    fn has_space(&self, index: usize, kinds: &[Option<Kind>]) -> bool {
+        self.displaced_count(index, kinds) > 1 || self.instructions[index].len() >= JUMP_BYTES
+    }
+
+    /// The number of instructions from `start` on that a jump replaces. 1 if there is no space. It covers no other site.
+    fn displaced_count(&self, start: usize, kinds: &[Option<Kind>]) -> usize {
         let mut length = 0;
-        for (index, instruction) in self.instructions[start..end].iter().enumerate() {
+        for (index, instruction) in self.instructions[start..].iter().enumerate() {
             // A function may begin with anything but a jump target, wherever its jumps lead.
-            let is_target =
-                || self.targets.as_ref().map_or(start > 0, |targets| targets.contains(&instruction.ip()));
+            let is_target = || (start > 0 || self.targets.is_some()) && self.is_target(start + index);
+            let is_site = kinds.get(start + index).is_some_and(Option::is_some);
             let flow = instruction.flow_control();
             let is_movable = matches!(flow, FlowControl::Next | FlowControl::Return)
                 || instruction.is_jcc_short_or_near()
                 || instruction.is_jmp_short_or_near();
-            if index > 0 && (!is_movable || is_target()) {
+            if index > 0 && (!is_movable || is_site || is_target()) {
                 break;
             }
             length += instruction.len();

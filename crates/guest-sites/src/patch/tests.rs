@@ -58,6 +58,31 @@ fn only_a_loop_that_loads_one_address_polls() {
     assert_eq!(counting(rdi), []);
 }
 
+/// A loop of these instructions that ends with `jne`.
+fn looping(body: &[&[u8]]) -> Vec<(u64, Kind, usize)> {
+    let length = u8::try_from(body.concat().len() + 2).expect("the loop is short");
+    sites(&[&body.concat(), &[0x75, length.wrapping_neg()], RETURN], &[])
+}
+
+const CALL: &[u8] = &[0xFF, 0xD3];
+
+#[test]
+fn a_loop_over_the_results_of_a_call_does_not_poll() {
+    // cmp byte [REGISTER], 0
+    let (rax, rdx, rbx) = (0x38, 0x3A, 0x3B);
+    let testing = |register: u8| looping(&[MOVE, CALL, &[0x80, register, 0]]);
+    assert_eq!([testing(rax), testing(rdx)], [[], []]);
+    assert_eq!(testing(rbx), [(5, Kind::Poll, 5)]);
+}
+
+#[test]
+fn a_short_atomic_stays_only_if_its_loop_has_no_space_for_another_site() {
+    let (decrement, test): (&[u8], &[u8]) = (&[0x48, 0xFF, 0xCD], &[0x84, 0xC0]);
+    assert_eq!(looping(&[LOCK_INC, CALL, decrement]), [(0, Kind::Atomic, 4), (6, Kind::Poll, 5)]);
+    assert_eq!(looping(&[LOCK_INC, CALL]), [(0, Kind::Retry, 4)]);
+    assert_eq!(looping(&[LOCK_INC, test]), [(0, Kind::Atomic, 6)]);
+}
+
 #[test]
 fn a_jump_back_to_a_return_is_no_loop() {
     // cmp byte [rdi], 0; je back

@@ -40,7 +40,6 @@ pub(super) fn run(ends: PipeEnds, table: Option<OwnedFd>, constructors: &'static
     let Code::Function { entry, forward_checks } = start.code else { executable::run(link, &start, table) };
     replace_environment(&start.environment);
     heap::reserve(libc::MAP_PRIVATE);
-    stack::initialize_unwinder();
     functions::install();
     dispatch::install();
     sites::patch(Group::Machine);

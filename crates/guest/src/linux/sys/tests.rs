@@ -16,6 +16,7 @@ use std::time::{Duration, SystemTime};
 use samestep_memory_providers::MemoryWorld;
 use samestep_test_support::{Capability, Missing, require};
 
+use super::dispatch;
 use crate::{Program, RunError, check_support};
 
 pub(super) fn support() -> Result<(), Missing> {
@@ -129,6 +130,77 @@ fn optimized_loops_on_an_atomic_stop_no_timer() {
         [|| stop_later(poll), || stop_later(count_in_a_register), || stop_later(count_in_memory)];
     for (seed, program) in (0..).zip(programs) {
         assert_eq!(run(seed, program).unwrap(), run(seed, program).unwrap());
+    }
+}
+
+/// The loops are those of an optimizing compiler, and begin without space for a jump.
+#[test]
+fn the_traps_of_a_loop_do_not_grow_with_its_iterations() {
+    /// A filter over a map, whose iterator returns the value's address in RDX.
+    fn filter(iterations: u64) {
+        // SAFETY: the loop reads a static, and calls code of its own.
+        unsafe {
+            asm!(
+                "jmp 3f", "2: mov rdx, rdi", "dec rsi", "setz byte ptr [rdx]", "ret",
+                "3: mov rdi, rcx", "call 2b", "cmp byte ptr [rdx], 0", "je 3b",
+                in("rcx") STOP.as_ptr(), inout("rsi") iterations => _, out("rdi") _, out("rdx") _,
+            );
+        }
+    }
+    fn work_until_stopped(iterations: u64) {
+        // SAFETY: as above.
+        unsafe {
+            asm!(
+                "jmp 3f", "2: dec rsi", "setz byte ptr [rdi]", "ret",
+                "3: mov rdi, rcx", "call 2b", "cmp byte ptr [rcx], 0", "je 3b",
+                in("rcx") STOP.as_ptr(), inout("rsi") iterations => _, out("rdi") _,
+            );
+        }
+    }
+    fn count_calls(iterations: u64) {
+        // SAFETY: as above, as an atomic.
+        unsafe {
+            asm!(
+                "jmp 3f", "2: ret", "3: lock inc qword ptr [rdi]", "call 2b", "dec rsi", "jne 3b",
+                in("rdi") COUNT.as_ptr(), inout("rsi") iterations => _,
+            );
+        }
+    }
+    require!(support());
+    let main = || {
+        thread::spawn(|| ()).join().unwrap();
+        for work in [filter, work_until_stopped, count_calls] {
+            work(1000);
+            let before = dispatch::TRAPS.get();
+            work(20_000);
+            // Without the hook, the few visits that the kernel sees are traps.
+            assert!(dispatch::TRAPS.get() - before < 100, "{} traps", dispatch::TRAPS.get() - before);
+        }
+    };
+    run(1, main).unwrap();
+}
+
+#[test]
+fn a_site_keeps_the_vector_registers_and_the_rounding_mode() {
+    fn count() {
+        const ROUND_DOWN: u32 = 0x3F80;
+        for value in 0..2000_u64 {
+            let (mut kept, mut modes) = (value, [ROUND_DOWN, 0, 0]);
+            // SAFETY: the code uses a static as an atomic, and restores the rounding mode.
+            unsafe {
+                asm!(
+                    "stmxcsr [{modes} + 4]", "ldmxcsr [{modes}]", "movq xmm0, {kept}",
+                    "lock inc qword ptr [rip + {count}]",
+                    "movq {kept}, xmm0", "stmxcsr [{modes} + 8]", "ldmxcsr [{modes} + 4]",
+                    count = sym COUNT, modes = in(reg) &raw mut modes, kept = inout(reg) kept, out("xmm0") _,
+                );
+            }
+            assert_eq!((kept, modes[2]), (value, ROUND_DOWN));
+        }
+    }
+    require!(support());
+    for seed in 0..8 {
+        run(seed, || thread::scope(|scope| _ = [scope.spawn(count), scope.spawn(count)])).unwrap();
     }
 }
 

@@ -1,6 +1,6 @@
 //! Ends a program that computes for long without a system call: it would never let another thread run.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use std::{io, ptr};
 
@@ -12,6 +12,8 @@ use crate::linux::process;
 static CALLS: AtomicU64 = AtomicU64::new(u64::MAX);
 /// System calls when two looks saw the same number.
 static STUCK_AT: AtomicU64 = AtomicU64::new(u64::MAX);
+/// Whether the kernel has seen a site since the last look.
+static HAS_VISITED: AtomicBool = AtomicBool::new(false);
 
 /// Looks each time that the process has used this much of a processor.
 pub(super) fn start(interval: Duration) {
@@ -27,8 +29,13 @@ pub(super) fn start(interval: Duration) {
     assert_eq!(result, 0, "cannot set a timer for `Program::compute_limit`: {}", io::Error::last_os_error());
 }
 
-/// Ends the program if the last look found it stuck at a moment without a stack trace.
-pub(super) fn check() {
+/// The thread is at a site. Ends the program if the last look found it stuck at a moment without a stack trace.
+pub(super) fn note_visit() {
+    HAS_VISITED.store(true, Ordering::Relaxed);
+    check();
+}
+
+fn check() {
     if STUCK_AT.load(Ordering::Relaxed) == dispatch::calls() {
         process::end_stuck();
     }
@@ -41,9 +48,11 @@ extern "C" fn on_time_used(_: i32, _: *mut libc::siginfo_t, context: *mut libc::
     let is_stuck = || CALLS.swap(dispatch::calls(), Ordering::Relaxed) == dispatch::calls();
     if dispatch::is_in_program() {
         dispatch::in_kernel_without_call(|| {
+            let has_visited = HAS_VISITED.swap(false, Ordering::Relaxed);
             if is_stuck() {
                 STUCK_AT.store(dispatch::calls(), Ordering::Relaxed);
-                if !sites::is_in_stub(at) {
+                // A thread that visits sites may be in the hook. Its next visit has a stack trace of the program alone.
+                if !has_visited && !sites::is_in_stub(at) {
                     check();
                 }
             }
