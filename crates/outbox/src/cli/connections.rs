@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use super::failure::Failure;
 use super::routes::Routes;
+use crate::http::Hangup;
 use crate::metrics::Gauge;
 
 #[derive(Clone)]
@@ -80,9 +81,17 @@ impl Connections {
             if let Ok(permit) = Arc::clone(&self.free).try_acquire_owned() {
                 has_warned &= self.free.available_permits() < self.count_max / 4;
                 let _only_slower_without = stream.set_nodelay(true);
-                let connection =
-                    graceful.watch(http.serve_connection(TokioIo::new(stream), routes.service()));
-                tokio::spawn(async move { (connection.await, permit) });
+                let hangup = Hangup::default();
+                let connection = graceful
+                    .watch(http.serve_connection(TokioIo::new(stream), routes.service(hangup.clone())));
+                tokio::spawn(async move {
+                    tokio::select! {
+                        biased;
+                        _ended = connection => {}
+                        () = hangup.0.notified() => {}
+                    }
+                    drop(permit);
+                });
                 continue;
             }
             if !std::mem::replace(&mut has_warned, true) {

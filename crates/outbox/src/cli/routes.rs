@@ -16,7 +16,7 @@ use samestep_emission::backlog::check_name;
 
 use super::admin;
 use crate::Outbox;
-use crate::http::{Content, Gauges, Shared};
+use crate::http::{Content, Gauges, Hangup, Shared};
 
 #[derive(Clone)]
 pub(super) struct Routes(Arc<(Shared, TowerToHyperService<Router>, SocketAddr)>);
@@ -37,15 +37,16 @@ impl Routes {
     /// The service for one connection.
     pub(super) fn service(
         &self,
+        hangup: Hangup,
     ) -> impl Service<Request<Incoming>, Response = Response, Error = Infallible, Future: Send> + use<> {
         let routes = self.clone();
-        service_fn(move |request| routes.clone().answer(request))
+        service_fn(move |request| routes.clone().answer(request, hangup.clone()))
     }
 
     /// A publish bypasses the router, which would cost more than the rest of the call.
-    async fn answer(self, request: Request<Incoming>) -> Result<Response, Infallible> {
+    async fn answer(self, request: Request<Incoming>, hangup: Hangup) -> Result<Response, Infallible> {
         let (shared, router, address) = &*self.0;
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
         if address.ip().is_loopback() && is_rebound(&head, address.port()) {
             return Ok((StatusCode::FORBIDDEN, REBOUND).into_response());
         }
@@ -53,7 +54,10 @@ impl Routes {
             Some((topic, content)) => {
                 Ok(shared.publish(topic, content, &head, Body::new(body)).await.into_response())
             }
-            None => Box::pin(router.call(Request::from_parts(head, body))).await,
+            None => {
+                head.extensions.insert(hangup);
+                Box::pin(router.call(Request::from_parts(head, body))).await
+            }
         }
     }
 }

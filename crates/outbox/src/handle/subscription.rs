@@ -84,6 +84,17 @@ impl Subscription {
         self.outbox.submit(command).await.map(drop)
     }
 
+    /// Waits for the end of the stream, and then for `grace`. Returns whether the consumer still holds the stream.
+    #[cfg(feature = "http")]
+    pub(crate) fn outlives_its_end(&self, grace: std::time::Duration) -> impl Future<Output = bool> + use<> {
+        let (ended, mailbox) = (self.mailbox.end_signal(), Arc::downgrade(&self.mailbox));
+        async move {
+            let _closed = ended.await;
+            tokio::time::sleep(grace).await;
+            mailbox.strong_count() > 0
+        }
+    }
+
     fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<Result<Event, Error>> {
         self.outbox.check_owner()?;
         loop {

@@ -4,19 +4,19 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::{FromRef, Path, RawQuery, Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
+use axum::{Extension, Router};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::{StreamExt, stream};
 use samestep_emission::backlog::{Published, Refusal, Token};
 use samestep_emission::{Origin, ProducerId};
 use serde_json::json;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use crate::error::Error;
 use crate::event::Event;
@@ -82,6 +82,10 @@ pub(crate) struct Shared {
 
 /// Returns the gauges of the server around the routes.
 pub(crate) type Gauges = Arc<dyn Fn() -> Vec<Gauge> + Send + Sync>;
+
+/// Asks the server to close the connection of a request.
+#[derive(Clone, Default)]
+pub(crate) struct Hangup(pub(crate) Arc<Notify>);
 
 pub(crate) struct Failure(pub(crate) StatusCode, pub(crate) String);
 
@@ -156,6 +160,7 @@ async fn subscribe(
     State(Shared { outbox, streams, streams_max, .. }): State<Shared>,
     Path((topic, name)): Path<(String, String)>,
     RawQuery(query): RawQuery,
+    hangup: Option<Extension<Hangup>>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
     let after = parameter(query.as_deref(), "after");
@@ -173,6 +178,11 @@ async fn subscribe(
     };
     match outbox.topic(&topic).resume(&name, token).await {
         Ok(subscription) => {
+            if let Some(Extension(Hangup(hangup))) = hangup {
+                // A client that does not read would keep its connection, and never see that the stream has ended.
+                let is_stalled = subscription.outlives_its_end(END_TIMEOUT);
+                tokio::spawn(async move { is_stalled.await.then(|| hangup.notify_one()) });
+            }
             let texts =
                 stream::iter([RETRY.to_owned()]).chain(stream::unfold((subscription, permit), next_text));
             Ok((STREAM_HEADERS, Body::from_stream(texts.map(Ok::<_, Infallible>))).into_response())
@@ -337,4 +347,6 @@ const STREAM_HEADERS: [(&str, &str); 3] =
 const RETRY: &str = "retry: 1000\n\n";
 /// A comment after this time keeps proxies from closing the stream, and reveals a client that is gone.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
+/// The time that a client gets to read up to the end of its stream.
+const END_TIMEOUT: Duration = Duration::from_secs(2);
 const ACK_BYTES_MAX: usize = 256;

@@ -10,7 +10,7 @@ use std::task::Waker;
 use bytes::Bytes;
 use samestep_emission::backlog::{self, Cursor, Refusal};
 use samestep_wal::Index;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::error::Error;
 use crate::event::Event;
@@ -43,6 +43,8 @@ struct Inbox {
     missed: VecDeque<(u64, Index)>,
     error: Option<Error>,
     waker: Option<Waker>,
+    /// Dropped at the end, also if the consumer does not read.
+    end_signal: Option<oneshot::Sender<()>>,
 }
 
 /// The way to a consumer's next event.
@@ -75,6 +77,7 @@ impl Feed {
             missed: VecDeque::new(),
             error: None,
             waker: None,
+            end_signal: None,
         };
         let mailbox = Arc::new(Mailbox {
             topic: topic.into(),
@@ -198,8 +201,18 @@ impl Mailbox {
         Next::Wait
     }
 
+    /// Returns a channel that closes when the mailbox ends or is dropped.
+    #[cfg(feature = "http")]
+    pub(crate) fn end_signal(&self) -> oneshot::Receiver<()> {
+        let (sender, receiver) = oneshot::channel();
+        self.update(|inbox| inbox.end_signal = inbox.error.is_none().then_some(sender));
+        receiver
+    }
+
     fn end(&self, error: Error) {
-        self.update(|inbox| (inbox.error, inbox.events) = (Some(error), VecDeque::new()));
+        self.update(|inbox| {
+            (inbox.error, inbox.events, inbox.end_signal) = (Some(error), VecDeque::new(), None)
+        });
     }
 
     fn update(&self, change: impl FnOnce(&mut Inbox)) {

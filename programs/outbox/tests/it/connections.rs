@@ -94,6 +94,21 @@ fn streams_leave_connections_for_other_requests() {
 }
 
 #[test]
+fn a_replaced_stream_loses_its_connection_even_if_its_client_does_not_read() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_server, client, ip) = start(directory.path(), "-n 256");
+    let mut stalled = TcpStream::connect((ip, 3000)).unwrap();
+    stalled.write_all(format!("{SUBSCRIBE} HTTP/1.1\r\n\r\n").as_bytes()).unwrap();
+    stalled.read_exact(&mut [0; 12]).unwrap();
+    // JSON needs six bytes for each zero, so this is far more than the sockets hold.
+    for _ in 0..8 {
+        assert_eq!(client.send("POST /topics/orders", "", &vec![0; 1 << 19]).unwrap().0, 201);
+    }
+    drop(client.send(SUBSCRIBE, "", b"").unwrap());
+    wait_until("only the request for the metrics is connected", || gauge(&client, "connections") == Some(1));
+}
+
+#[test]
 fn a_server_raises_its_soft_limit_and_refuses_a_hard_one_that_is_too_low() {
     let directory = tempfile::tempdir().unwrap();
     let output = node(directory.path(), own_ip(), "-n 200").output().unwrap();
