@@ -282,6 +282,7 @@ fn is_named(opening: &Opening, id: SegmentId) -> bool {
 fn rewrites(opening: &Opening, newest: SegmentId) -> VecDeque<Op> {
     let mut ops = VecDeque::new();
     let mut rewrite = |file, offset, block: &[u8]| {
+        assert!(!block.is_empty(), "the block must have been kept");
         ops.push_back(Op::WriteAt { file, offset, buf: block.to_vec() });
         ops.push_back(Op::SyncData { file });
     };

@@ -116,7 +116,7 @@ impl SegmentBytes {
 struct SegmentFile {
     bytes: u64,
     header: HeaderRead,
-    /// The header's block, as it was read.
+    /// The header's block, as it was read. Only the two newest files keep it: the newest segment, and a leftover.
     block: Vec<u8>,
 }
 
@@ -234,10 +234,10 @@ impl Opening {
                 Phase::ReadHeader(id)
             }
             Phase::ReadHeader(id) => {
-                let block = buffer_of(op, number);
+                let (block, keeps_block) = (buffer_of(op, number), self.found.len() <= 2);
                 let found = self.found.get_mut(&id).expect("the segment must be open");
                 found.header = SegmentHeader::decode(&block);
-                found.block = block;
+                found.block = if keeps_block { block } else { Vec::new() };
                 self.end = self.end_to_verify(id);
                 if self.end.is_some() { Phase::ReadEnd(id) } else { Phase::CloseSegment(id) }
             }
