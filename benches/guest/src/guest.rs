@@ -1,14 +1,16 @@
 //! Runs ordinary programs on nodes of `samestep-sim`.
 
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
 use reqwest::Client;
 use samestep_guest::Program;
-use samestep_sim::{Chaos, Check, NetworkConfiguration, NetworkFaults, Test};
+use samestep_sim::{Chaos, Check, NetworkConfiguration, NetworkFaults, SimContext, Test};
+use tokio::runtime::Builder;
 
+use crate::replicas::{self, Network};
 use crate::shop;
 
 /// One node writes 64 bytes `count` times, and the other reads as often.
@@ -119,6 +121,49 @@ async fn order_twice() {
         }
     };
     assert_eq!(orders, shop::ORDERS.to_string());
+}
+
+/// Tests the replicas with `seeds` seeds. Without workers, a program still starts a thread to look up a name.
+pub(crate) fn replicas<const HAS_WORKERS: bool>(seeds: u64) -> u64 {
+    let run = |main: fn()| {
+        move |context: SimContext| {
+            let run = Program::new(main).run(context.providers());
+            async move { Ok(run.await?) }
+        }
+    };
+    check().seeds(usize::try_from(seeds).unwrap_or(usize::MAX)).run(|test: &mut Test| {
+        let _leader =
+            test.node(replicas::LEADER, 1, run(|| block_on(HAS_WORKERS, replicas::lead::<Tokio>())));
+        for name in replicas::FOLLOWERS {
+            let _follower = test.node(name, 1, run(|| block_on(HAS_WORKERS, replicas::follow::<Tokio>())));
+        }
+        test.client("client", run(|| block_on(HAS_WORKERS, replicas::write::<Tokio>())));
+    });
+    seeds
+}
+
+fn block_on(has_workers: bool, main: impl Future<Output = io::Result<()>>) {
+    let mut builder = if has_workers { Builder::new_multi_thread() } else { Builder::new_current_thread() };
+    builder.enable_all().build().unwrap().block_on(main).unwrap();
+}
+
+struct Tokio;
+
+impl Network for Tokio {
+    type Listener = tokio::net::TcpListener;
+    type Stream = tokio::net::TcpStream;
+
+    async fn bind(port: u16) -> io::Result<Self::Listener> {
+        Self::Listener::bind(("0.0.0.0", port)).await
+    }
+
+    async fn accept(listener: &Self::Listener) -> io::Result<Self::Stream> {
+        Ok(listener.accept().await?.0)
+    }
+
+    async fn connect(host: &str, port: u16) -> io::Result<Self::Stream> {
+        Self::Stream::connect((host, port)).await
+    }
 }
 
 fn run_pair(count: u64, server: fn(), client: fn()) {

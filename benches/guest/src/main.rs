@@ -6,6 +6,7 @@
 mod guest;
 mod measure;
 mod on_turmoil;
+mod replicas;
 mod shop;
 
 use std::num::NonZeroUsize;
@@ -36,7 +37,7 @@ enum Command {
         #[arg(long)]
         quick: bool,
     },
-    /// Run the requests with this build and another one in turn, and print the ratios of their CPU times.
+    /// Run guest's rows with this build and another one in turn, and print the ratios of their CPU times.
     Compare {
         /// This program, built at another commit with the same profile.
         baseline: PathBuf,
@@ -69,6 +70,14 @@ pub(crate) enum Row {
     Retries,
     /// The same service and customer on turmoil.
     TurmoilRetries,
+    /// `size` short runs of three replicas, on tokio's runtime for the current thread.
+    Replicas,
+    /// The same with worker threads, as under `#[tokio::main]`.
+    ReplicasWithWorkers,
+    /// The same replicas on turmoil.
+    TurmoilReplicas,
+    /// The same on turmoil, with its default latencies.
+    TurmoilDefaultReplicas,
 }
 
 impl Row {
@@ -81,6 +90,10 @@ impl Row {
             Self::TurmoilDefaultRequests => on_turmoil::requests(size, Latency::Default),
             Self::Retries => guest::retries(size),
             Self::TurmoilRetries => on_turmoil::retries(size),
+            Self::Replicas => guest::replicas::<false>(size),
+            Self::ReplicasWithWorkers => guest::replicas::<true>(size),
+            Self::TurmoilReplicas => on_turmoil::replicas(size, Latency::Least),
+            Self::TurmoilDefaultReplicas => on_turmoil::replicas(size, Latency::Default),
         }
     }
 }

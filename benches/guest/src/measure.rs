@@ -25,11 +25,11 @@ pub(crate) fn run(rounds: usize, quick: bool) -> Result<()> {
     Ok(())
 }
 
-/// Measures the requests with `baseline` and with this build, in pairs of alternating order, and prints the medians.
+/// Measures guest's rows with `baseline` and with this build, in pairs of alternating order, and prints the medians.
 pub(crate) fn compare(baseline: &Path, rounds: usize) -> Result<()> {
     let programs = [baseline, &env::current_exe()?];
     table::header(["row", "baseline µs", "this build µs", "ratio", "range of ratios"]);
-    for (row, size) in ROWS.into_iter().filter(|(row, _)| matches!(row, Row::Echo | Row::Requests)) {
+    for (row, size) in ROWS.into_iter().filter(|(row, _)| !name(*row).starts_with("turmoil")) {
         let micros = rounds::run(rounds, &programs, |_, program| {
             measure(program, row, size).map(|sample| sample.seconds * 1e6 / size as f64)
         })?;
@@ -69,7 +69,7 @@ fn name(row: Row) -> String {
     row.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
 }
 
-const ROWS: [(Row, u64); 7] = [
+const ROWS: [(Row, u64); 11] = [
     (Row::Stream, 1_000_000),
     (Row::Echo, 100_000),
     (Row::Requests, 10_000),
@@ -77,4 +77,8 @@ const ROWS: [(Row, u64); 7] = [
     (Row::TurmoilDefaultRequests, 10_000),
     (Row::Retries, 200),
     (Row::TurmoilRetries, 200),
+    (Row::Replicas, 300),
+    (Row::ReplicasWithWorkers, 300),
+    (Row::TurmoilReplicas, 300),
+    (Row::TurmoilDefaultReplicas, 300),
 ];

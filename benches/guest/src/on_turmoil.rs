@@ -17,6 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{sleep, timeout};
 use turmoil::net::{TcpListener, TcpStream};
 
+use crate::replicas::{self, Network};
 use crate::shop;
 
 /// The latency of messages.
@@ -68,6 +69,39 @@ async fn order_twice() -> Result<(), Box<dyn std::error::Error>> {
         }
     };
     if orders == shop::ORDERS.to_string() { Ok(()) } else { Err(orders.into()) }
+}
+
+/// Tests the replicas with `seeds` seeds.
+pub(crate) fn replicas(seeds: u64, latency: Latency) -> u64 {
+    for seed in 0..seeds {
+        let mut simulation = builder(seed, latency).build();
+        simulation.host(replicas::LEADER, || async { Ok(replicas::lead::<Turmoil>().await?) });
+        for name in replicas::FOLLOWERS {
+            simulation.host(name, || async { Ok(replicas::follow::<Turmoil>().await?) });
+        }
+        simulation.client("client", async { Ok(replicas::write::<Turmoil>().await?) });
+        simulation.run().expect("it runs to its end");
+    }
+    seeds
+}
+
+struct Turmoil;
+
+impl Network for Turmoil {
+    type Listener = TcpListener;
+    type Stream = TcpStream;
+
+    async fn bind(port: u16) -> io::Result<TcpListener> {
+        TcpListener::bind(("0.0.0.0", port)).await
+    }
+
+    async fn accept(listener: &TcpListener) -> io::Result<TcpStream> {
+        Ok(listener.accept().await?.0)
+    }
+
+    async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
+        TcpStream::connect((host, port)).await
+    }
 }
 
 fn builder(seed: u64, latency: Latency) -> turmoil::Builder {
