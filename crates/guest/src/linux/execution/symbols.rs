@@ -162,10 +162,10 @@ fn first_below_kernel(frames: &[Frame]) -> usize {
         return handler + below_hook.unwrap_or(2);
     }
     below_functions(frames, &FUNCTIONS).unwrap_or_else(|| {
-        // Our functions have sites too, so this handler comes last.
+        // Our functions have sites too, so these handlers come last.
         frames
             .iter()
-            .position(|frame| frame.function.ends_with(SITE_HANDLER))
+            .position(|frame| SITE_HANDLERS.iter().any(|handler| frame.function.ends_with(handler)))
             .map_or(0, |handler| handler + 2)
     })
 }
@@ -289,7 +289,7 @@ const CALLERS_MAX: usize = 12;
 const OWN_DEPTH_MAX: usize = 40;
 /// The functions of `sys` that answer a program or preempt it.
 const HANDLERS: [&str; 4] = ["on_trapped_call", "answer_direct_call", "on_time_used", "ask_test"];
-const SITE_HANDLER: &str = "on_illegal_instruction";
+const SITE_HANDLERS: [&str; 2] = ["on_illegal_instruction", "on_stub_call"];
 const SYSTEM_CALL_HOOK: &str = "answer_system_call";
 /// The functions of the C library that call [`SYSTEM_CALL_HOOK`].
 const HOOKED_FUNCTIONS: [&str; 5] =

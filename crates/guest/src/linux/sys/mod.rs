@@ -27,7 +27,6 @@ mod heap;
 
 // Instructions that trap, and the vDSO, which does not.
 mod auxv;
-mod hook;
 mod image;
 mod instructions;
 mod registers;

@@ -4,12 +4,11 @@ use std::arch::naked_asm;
 use std::arch::x86_64::__cpuid_count;
 use std::sync::OnceLock;
 
-use super::registers::{Interrupted, Registers};
-use super::sites;
 use crate::linux::patch::stub;
+use crate::linux::sys::registers::{Interrupted, Registers};
 
 /// The address that stubs call. `None` if [`enter`] cannot save the registers of this CPU, so that stubs must trap.
-pub(super) fn address() -> Option<usize> {
+pub(in crate::linux::sys) fn address() -> Option<usize> {
     static IS_SUPPORTED: OnceLock<bool> = OnceLock::new();
     let fits = |component: u32| {
         #[allow(unused_unsafe, reason = "the function is safe only in newer versions of Rust")]
@@ -21,7 +20,7 @@ pub(super) fn address() -> Option<usize> {
     is_supported.then_some(enter as *const () as usize)
 }
 
-/// Saves and restores all registers around [`visit`], as Linux does around a signal handler. The stub has skipped the
+/// Saves and restores all registers around [`on_stub_call`], as Linux does around a signal handler. The stub has skipped the
 /// red zone. Unwinders take the frame for that of a signal, which has interrupted the instruction at the saved `rip`.
 #[unsafe(naked)]
 unsafe extern "C" fn enter() {
@@ -52,13 +51,13 @@ unsafe extern "C" fn enter() {
         vectors = const 0xE7,
         vector_bytes = const VECTOR_BYTES,
         default_rounding = const 0x1F80,
-        visit = sym visit,
+        visit = sym on_stub_call,
     );
 }
 
-extern "C" fn visit(registers: *mut Registers) {
+extern "C" fn on_stub_call(registers: *mut Registers) {
     // SAFETY: the registers are in the frame of `enter`. The red zone after them covers the fields that it leaves out.
-    let is_site = sites::handle_trap(&unsafe { Interrupted::new(registers) });
+    let is_site = super::handle_trap(&unsafe { Interrupted::new(registers) });
     assert!(is_site, "only stubs may call the hook");
 }
 
