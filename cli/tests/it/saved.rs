@@ -124,7 +124,8 @@ x-samestep: {{clients: [c], date: 2031-07-24, {settings}}}"
         for (version, command, code, text) in [
             ("BUG", "test --fail-fast --runs 128", 1, "planted"),
             ("WRONG_FIX", "replay sim-failures/1", 1, "the saved cause"),
-            ("FIX", "replay sim-failures/1", 0, "did not come back"),
+            // A failure that few similar runs have needs more than the default, and the replay says so.
+            ("FIX", "replay sim-failures/1 --runs 256", 0, "did not come back"),
         ] {
             let source = format!("../benches/planted-bugs/programs/{name}.c");
             let options = ["-O1", "-w", "-pthread", &format!("-DVERSION={version}"), &source, "-o"];

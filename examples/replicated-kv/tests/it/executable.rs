@@ -1,5 +1,6 @@
 //! The executable, with real sockets, files and kills.
 #![cfg(target_os = "linux")]
+#![expect(clippy::disallowed_methods, reason = "these tests run real processes")]
 
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader, Write};
@@ -54,7 +55,9 @@ fn kills_of_the_leader_lose_no_confirmed_write_and_no_event() {
             cluster.spawn(leader);
         }
         is_over.store(true, Ordering::Relaxed);
-        writers.into_iter().for_each(|writer| writer.join().unwrap());
+        for writer in writers {
+            writer.join().unwrap();
+        }
         cluster.insist(&["SET", "end", "end"]);
         events.join().unwrap()
     });
