@@ -15,6 +15,7 @@ fn sites(code: &[&[u8]], table: &[u8]) -> Vec<(u64, Kind, usize)> {
 
 const LOCK_INC: &[u8] = &[0xF0, 0x48, 0xFF, 0x07];
 const MOVE: &[u8] = &[0x48, 0x89, 0xF8];
+const CALL: &[u8] = &[0xFF, 0xD0];
 const RETURN: &[u8] = &[0xC3];
 
 #[test]
@@ -24,8 +25,8 @@ fn a_short_site_takes_the_next_instruction_along() {
 
 #[test]
 fn no_jump_covers_a_call_a_site_or_a_jump_target() {
-    let (call, skip_four): (&[u8], &[u8]) = (&[0xFF, 0xD0], &[0x74, 4]);
-    assert_eq!(sites(&[MOVE, LOCK_INC, call], &[]), [(3, Kind::Atomic, 4)]);
+    let skip_four: &[u8] = &[0x74, 4];
+    assert_eq!(sites(&[MOVE, LOCK_INC, CALL], &[]), [(3, Kind::Atomic, 4)]);
     assert_eq!(sites(&[MOVE, LOCK_INC, LOCK_INC, RETURN], &[]), [(3, Kind::Atomic, 4), (7, Kind::Atomic, 5)]);
     assert_eq!(sites(&[skip_four, LOCK_INC, MOVE, RETURN], &[]), [(2, Kind::Atomic, 4)]);
 }
@@ -63,8 +64,6 @@ fn looping(body: &[&[u8]]) -> Vec<(u64, Kind, usize)> {
     let length = u8::try_from(body.concat().len() + 2).expect("the loop is short");
     sites(&[&body.concat(), &[0x75, length.wrapping_neg()], RETURN], &[])
 }
-
-const CALL: &[u8] = &[0xFF, 0xD3];
 
 #[test]
 fn a_loop_over_the_results_of_a_call_does_not_poll() {
