@@ -50,15 +50,12 @@ impl Routes {
         if address.ip().is_loopback() && is_rebound(&head, address.port()) {
             return Ok((StatusCode::FORBIDDEN, REBOUND).into_response());
         }
-        match parse_publish(head.uri.path()).filter(|_| head.method == Method::POST) {
-            Some((topic, content)) => {
-                Ok(shared.publish(topic, content, &head, Body::new(body)).await.into_response())
-            }
-            None => {
-                head.extensions.insert(hangup);
-                Box::pin(router.call(Request::from_parts(head, body))).await
-            }
+        if let Some((topic, content)) = parse_publish(head.uri.path()).filter(|_| head.method == Method::POST)
+        {
+            return Ok(shared.publish(topic, content, &head, Body::new(body)).await.into_response());
         }
+        head.extensions.insert(hangup);
+        Box::pin(router.call(Request::from_parts(head, body))).await
     }
 }
 

@@ -211,7 +211,7 @@ impl Mailbox {
 
     fn end(&self, error: Error) {
         self.update(|inbox| {
-            (inbox.error, inbox.events, inbox.end_signal) = (Some(error), VecDeque::new(), None)
+            (inbox.error, inbox.events, inbox.end_signal) = (Some(error), VecDeque::new(), None);
         });
     }
 

@@ -27,6 +27,7 @@ mod heap;
 
 // Instructions that trap, and the vDSO, which does not.
 mod auxv;
+mod hook;
 mod image;
 mod instructions;
 mod registers;
@@ -36,7 +37,6 @@ mod sites;
 mod entry;
 mod server;
 mod stack;
-mod startup;
 
 #[cfg(test)]
 mod tests;

@@ -80,7 +80,7 @@ impl Tree {
         self.forget_removed_dirs();
         let moved = self.changes.iter().filter(|change| change.to.is_some()).map(|change| change.inode);
         let moved: BTreeSet<InodeId> = moved.collect();
-        let mut candidates = Vec::from_iter(self.unreferenced.iter().copied());
+        let mut candidates: Vec<_> = self.unreferenced.iter().copied().collect();
         while let Some(inode) = candidates.pop() {
             if self.is_unused_file(inode) && !moved.contains(&inode) {
                 candidates.extend(self.remove_file(inode));
@@ -118,7 +118,7 @@ impl Tree {
         for (parent, child) in durable.chain(moved).filter(|(_, child)| lost.contains(child)) {
             children.entry(parent).or_default().push(child);
         }
-        let mut reached = Vec::from_iter(children.keys().copied().filter(|dir| !lost.contains(dir)));
+        let mut reached: Vec<_> = children.keys().copied().filter(|dir| !lost.contains(dir)).collect();
         while let Some(dir) = reached.pop() {
             reached.extend(children.remove(&dir).into_iter().flatten().filter(|child| lost.remove(child)));
         }

@@ -4,11 +4,12 @@ use std::arch::naked_asm;
 use std::arch::x86_64::__cpuid_count;
 use std::sync::OnceLock;
 
+use super::registers::{Interrupted, Registers};
+use super::sites;
 use crate::linux::patch::stub;
-use crate::linux::sys::registers::{Interrupted, Registers};
 
 /// The address that stubs call. `None` if [`enter`] cannot save the registers of this CPU, so that stubs must trap.
-pub(in crate::linux::sys) fn address() -> Option<usize> {
+pub(super) fn address() -> Option<usize> {
     static IS_SUPPORTED: OnceLock<bool> = OnceLock::new();
     let fits = |component: u32| {
         #[allow(unused_unsafe, reason = "the function is safe only in newer versions of Rust")]
@@ -57,7 +58,7 @@ unsafe extern "C" fn enter() {
 
 extern "C" fn on_stub_call(registers: *mut Registers) {
     // SAFETY: the registers are in the frame of `enter`. The red zone after them covers the fields that it leaves out.
-    let is_site = super::handle_trap(&unsafe { Interrupted::new(registers) });
+    let is_site = sites::handle_trap(&unsafe { Interrupted::new(registers) });
     assert!(is_site, "only stubs may call the hook");
 }
 

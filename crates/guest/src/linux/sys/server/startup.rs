@@ -8,13 +8,15 @@ use std::{env, ptr, thread};
 
 use samestep_provider_traits::simulator;
 
-use super::entry::{Entry, address_of};
-use super::functions::{reports, threads};
-use super::{auxv, calls, dispatch, executable, functions, heap, machine, sites, stack, watchdog};
 use crate::linux::kernel::STACK_BYTES;
 use crate::linux::link::{Link, PipeEnds};
 use crate::linux::patch::Group;
 use crate::linux::process::{self, Machine, Threads};
+use crate::linux::sys::entry::{Entry, address_of};
+use crate::linux::sys::functions::{reports, threads};
+use crate::linux::sys::{
+    auxv, calls, dispatch, executable, functions, heap, machine, sites, stack, watchdog,
+};
 use crate::linux::wire::{Code, Start};
 
 /// A static constructor, which takes `argc`, `argv` and `envp`.
