@@ -67,6 +67,7 @@ fn define<M: Model>(test: &mut Test, checker: M, add: fn(&mut Test, Workload<M>)
     add_two_crashes(test);
 }
 
-const SEARCHES_MAX: u64 = 8;
+/// A search ends at its first failure, and most failures of a store may have other causes.
+const SEARCHES_MAX: u64 = 32;
 /// The libraries are unoptimized, so each client makes only 40 calls.
 const PAUSE: Duration = Duration::from_millis(250);
