@@ -9,6 +9,7 @@ use crate::kernel::Kernel;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::fault_log::effects::Effect;
 use crate::net::message_rules::PendingMessage;
+use crate::net::slab::SlotId;
 use crate::net::tcp::backoff::DATA_TIMEOUT;
 use crate::net::tcp::connection::{EndId, SegmentKind, TcpSegment, TcpState, Writing};
 use crate::net::tcp::sender::Sender;
@@ -292,16 +293,25 @@ impl Network {
     /// Sends all stopped segments on `link` again, because it is open or another obstacle may be gone.
     pub(super) fn thaw<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, link: LinkId) {
         for connection in self.connections.ids() {
-            for side in crate::net::tcp::connection::Side::BOTH {
-                let id = EndId { connection, side };
-                let Some(state) = self.connections.get(connection) else { continue };
-                if state.end(side).link == link {
-                    self.retransmit(kernel, id);
-                }
-                let Some(state) = self.connections.get(connection) else { continue };
-                if state.end(side.other()).link == link {
-                    self.acknowledge(kernel, id);
-                }
+            self.thaw_connection(kernel, link, connection);
+        }
+    }
+
+    pub(super) fn thaw_connection<E: From<NetDue>>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        link: LinkId,
+        connection: SlotId,
+    ) {
+        for side in crate::net::tcp::connection::Side::BOTH {
+            let id = EndId { connection, side };
+            let Some(state) = self.connections.get(connection) else { continue };
+            if state.end(side).link == link {
+                self.retransmit(kernel, id);
+            }
+            let Some(state) = self.connections.get(connection) else { continue };
+            if state.end(side.other()).link == link {
+                self.acknowledge(kernel, id);
             }
         }
     }

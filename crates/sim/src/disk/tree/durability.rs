@@ -29,6 +29,11 @@ impl Tree {
         self.forget_unused();
     }
 
+    pub(super) fn add_change(&mut self, change: Change) {
+        self.named_by_changes.extend(change.to.is_some().then_some(change.inode));
+        self.changes.push(change);
+    }
+
     /// Number of changes that are not durable.
     pub(in crate::disk) fn change_count(&self) -> usize {
         self.changes.len()

@@ -148,7 +148,7 @@ impl Tree {
         }
         self.set_entry(&from_name, None);
         let replaced = self.set_entry(&to_name, Some(inode));
-        self.changes.push(Change::new(inode, Some(from_name), Some(to_name)));
+        self.add_change(Change::new(inode, Some(from_name), Some(to_name)));
         self.forget_if_unused(replaced);
         Ok(())
     }
@@ -167,8 +167,8 @@ impl Tree {
         self.set_entry(&a, Some(b_inode));
         self.set_entry(&b, Some(a_inode));
         self.exchange_count += 1;
-        self.changes.push(Change::half(a_inode, a.clone(), b.clone(), self.exchange_count));
-        self.changes.push(Change::half(b_inode, b, a, self.exchange_count));
+        self.add_change(Change::half(a_inode, a.clone(), b.clone(), self.exchange_count));
+        self.add_change(Change::half(b_inode, b, a, self.exchange_count));
         Ok(())
     }
 
@@ -179,7 +179,7 @@ impl Tree {
             return Err(ErrorKind::IsADirectory.into());
         }
         self.set_entry(&name, None);
-        self.changes.push(Change::new(inode, Some(name), None));
+        self.add_change(Change::new(inode, Some(name), None));
         self.forget_if_unused(Some(inode));
         Ok(())
     }
@@ -197,7 +197,7 @@ impl Tree {
         }
         let name = self.split(path)?;
         self.set_entry(&name, None);
-        self.changes.push(Change::new(inode, Some(name), None));
+        self.add_change(Change::new(inode, Some(name), None));
         Ok(())
     }
 
@@ -270,7 +270,7 @@ impl Tree {
     fn add(&mut self, name: Name, inode: Inode) -> InodeId {
         let id = self.allocate_in(name.0, inode);
         self.set_entry(&name, Some(id));
-        self.changes.push(Change::new(id, None, Some(name)));
+        self.add_change(Change::new(id, None, Some(name)));
         id
     }
 

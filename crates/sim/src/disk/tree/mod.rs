@@ -48,6 +48,8 @@ pub(super) struct Tree {
     pub(super) numbers: Numbers,
     /// Changes of names that are not durable yet, oldest first.
     changes: Vec<Change>,
+    /// The inodes to which one of `changes` gives a name.
+    named_by_changes: BTreeSet<InodeId>,
     /// The durable entry of each name that has changed since its directory was synced. All other entries are durable.
     durable_entries: BTreeMap<Name, Option<InodeId>>,
     /// The inodes that no current entry or hard link refers to. They are kept for their users, or for a power cut.
@@ -73,6 +75,7 @@ impl Tree {
             next_inode: ROOT + 1,
             numbers: Numbers::default(),
             changes: Vec::new(),
+            named_by_changes: BTreeSet::new(),
             durable_entries: BTreeMap::new(),
             unreferenced: BTreeSet::new(),
             sector_bytes,

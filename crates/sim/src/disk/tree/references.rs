@@ -9,6 +9,7 @@ impl Tree {
     /// Sets the counts and the durable names of all inodes, in a tree whose entries are all durable.
     pub(super) fn index_names(&mut self) {
         assert!(self.changes.is_empty() && self.durable_entries.is_empty(), "all entries must be durable");
+        self.named_by_changes.clear();
         let mut names = Vec::new();
         let mut originals = Vec::new();
         for (id, inode) in &mut self.inodes {
@@ -63,9 +64,7 @@ impl Tree {
         if matches!(self.file(inode).kind, Kind::Regular) {
             self.numbers.release(inode);
         }
-        let may_get_name =
-            || self.changes.iter().rev().any(|change| change.inode == inode && change.to.is_some());
-        if self.is_unused_file(inode) && !may_get_name() {
+        if self.is_unused_file(inode) {
             let original = self.remove_file(inode);
             self.changes.retain(|change| change.inode != inode);
             self.forget_if_unused(original);
@@ -74,15 +73,12 @@ impl Tree {
 
     /// Removes all files and directories that nothing uses, and that no power cut can give a name.
     pub(super) fn forget_unused(&mut self) {
-        if self.unreferenced.is_empty() {
-            return;
-        }
         self.forget_removed_dirs();
-        let moved = self.changes.iter().filter(|change| change.to.is_some()).map(|change| change.inode);
-        let moved: BTreeSet<InodeId> = moved.collect();
+        let naming = self.changes.iter().filter(|change| change.to.is_some());
+        self.named_by_changes = naming.map(|change| change.inode).collect();
         let mut candidates: Vec<_> = self.unreferenced.iter().copied().collect();
         while let Some(inode) = candidates.pop() {
-            if self.is_unused_file(inode) && !moved.contains(&inode) {
+            if self.is_unused_file(inode) {
                 candidates.extend(self.remove_file(inode));
             }
         }
@@ -93,6 +89,7 @@ impl Tree {
         matches!(self.inodes.get(&inode), Some(Inode::File(file)) if file.user_count == 0)
             && self.unreferenced.contains(&inode)
             && self.durable_dir(inode).is_none()
+            && !self.named_by_changes.contains(&inode)
     }
 
     /// Returns the original, if the file was a hard link.
