@@ -18,11 +18,21 @@ pub struct Clock {
     units: u64,
     /// Units since time last passed while all threads waited.
     busy_units: u64,
+    /// The part of `busy_units` that was cheap for the host: allocations without an entry into the kernel.
+    cheap_units: u64,
 }
 
 impl Clock {
     pub(super) fn new(node: Clocks, unit: Duration) -> Self {
-        Self { node, ahead: Duration::ZERO, has_skipped: false, unit, units: 0, busy_units: 0 }
+        Self {
+            node,
+            ahead: Duration::ZERO,
+            has_skipped: false,
+            unit,
+            units: 0,
+            busy_units: 0,
+            cheap_units: 0,
+        }
     }
 
     pub(super) const fn set_unit(&mut self, unit: Duration) {
@@ -42,7 +52,7 @@ impl Clock {
     pub(super) fn set(&mut self, node: Clocks, was_idle: bool) {
         let before = self.now().monotonic;
         if was_idle && node.monotonic > before {
-            self.busy_units = 0;
+            (self.busy_units, self.cheap_units) = (0, 0);
         }
         self.ahead = before.saturating_sub(node.monotonic);
         self.node = node;
@@ -76,12 +86,16 @@ impl Clock {
         std::mem::take(&mut self.has_skipped).then(|| self.now().monotonic)
     }
 
-    /// Counts units of work. Returns a time if the node must have a turn until then.
-    pub(super) fn work(&mut self, units: u32) -> Option<Duration> {
+    /// Counts a unit of work, and the `skipped` allocations before it. Returns a time if the node must have a turn
+    /// until then.
+    pub(super) fn work(&mut self, skipped: u32) -> Option<Duration> {
+        let units = skipped + 1;
+        self.cheap_units += u64::from(skipped);
         self.charge(units);
         self.busy_units += u64::from(units);
         if self.busy_units >= BRIEF_UNITS && self.busy_units % SLICE_UNITS < units.into() {
-            let doublings = (self.busy_units / DOUBLING_UNITS).min(DOUBLINGS_MAX);
+            let effort = self.busy_units - self.cheap_units + self.cheap_units / CHEAP_UNITS_PER_UNIT;
+            let doublings = (effort / DOUBLING_UNITS).min(DOUBLINGS_MAX);
             return Some(self.now().monotonic + SLICE * (1 << doublings));
         }
         (!self.ahead.is_zero() && self.ahead >= AHEAD_MAX).then(|| self.now().monotonic)
@@ -97,5 +111,7 @@ const SLICE_UNITS: u64 = 10_000;
 const SLICE: Duration = Duration::from_millis(1);
 /// Slices double after each such amount of work, so that an hour beside a busy thread takes seconds.
 const DOUBLING_UNITS: u64 = 500_000;
+/// A computation with millions of allocations is ordinary, and must not outlast the timeouts of a test.
+const CHEAP_UNITS_PER_UNIT: u64 = 8;
 const DOUBLINGS_MAX: u64 = 24;
 const AHEAD_MAX: Duration = Duration::from_millis(1);

@@ -264,6 +264,18 @@ fn brief_work_takes_no_time_and_long_work_gives_the_node_turns() {
 }
 
 #[test]
+fn millions_of_allocations_take_seconds() {
+    let mut kernel = kernel(1);
+    for _ in 0..10_000_000 / 256 {
+        if let Some(until) = kernel.work(255) {
+            kernel.node.clock.set(Clocks { monotonic: until, ..Clocks::default() }, false);
+        }
+    }
+    let time = kernel.clocks().monotonic;
+    assert!((1..10).contains(&time.as_secs()), "{time:?}");
+}
+
+#[test]
 fn a_clock_that_ran_ahead_never_goes_back() {
     let config = NodeConfig { work_unit: Duration::from_secs(1), ..NodeConfig::default() };
     let mut kernel = Kernel::new(&config, Process::default());

@@ -78,7 +78,8 @@ impl<'a> Function<'a> {
         let is_short_atomic =
             |index: &usize| kinds[*index] == Some(Kind::Atomic) && !self.has_space(*index, kinds);
         let short_atomics: Vec<usize> = body.clone().filter(is_short_atomic).collect();
-        let is_polling = kinds[body.clone()].iter().all(Option::is_none) && polling::is_polling(code);
+        let is_polling = kinds[body.clone()].iter().all(Option::is_none)
+            && polling::is_polling(code, &self.instructions[body.end]);
         if short_atomics.is_empty() && !is_polling {
             return;
         }

@@ -60,9 +60,12 @@ fn is_likely(binary: &Binary<'_>, function: &Range<u64>, candidate: u64) -> bool
     while instructions.ip() <= candidate && instructions.can_decode() {
         instructions.decode_out(&mut instruction);
     }
-    if instruction.is_jcc_short() && instruction.ip() == candidate {
+    if (instruction.is_jcc_short() || instruction.is_jmp_short()) && instruction.ip() == candidate {
         let body = decoder(instruction.near_branch_target()).into_iter();
-        return polling::is_polling(&body.take_while(|next| next.ip() < candidate).collect::<Vec<_>>());
+        return polling::is_polling(
+            &body.take_while(|next| next.ip() < candidate).collect::<Vec<_>>(),
+            &instruction,
+        );
     }
     kind_of(&instruction).is_some()
 }
@@ -97,6 +100,10 @@ const THREADS: &[Pattern] = &[
     // A short conditional jump backwards.
     (Pair { bytes: [0x70, 0x80], masks: [0xF0, 0x80] }, |text, at| {
         text[at + 1] < 0xFD && ends_with_comparison(&text[..at])
+    }),
+    // A short jump backwards after a call. Compilers move the test of other loops to their end.
+    (Pair { bytes: [0xEB, 0x80], masks: [0xFF, 0x80] }, |text, at| {
+        matches!(text[..at], [.., 0xE8, _, _, _, _] | [.., 0xFF, 0x15, _, _, _, _] | [.., 0xFF, 0xD0..=0xD7])
     }),
 ];
 

@@ -125,9 +125,22 @@ fn optimized_loops_on_an_atomic_stop_no_timer() {
             asm!("2: lock inc qword ptr [rsi]", "cmp byte ptr [rdi], 0", "je 2b", in("rdi") STOP.as_ptr(), in("rsi") COUNT.as_ptr());
         }
     }
+    fn test_then_call() {
+        // SAFETY: the loop reads a static, and calls code of its own.
+        unsafe {
+            asm!(
+                "jmp 3f", "2: ret", "3: movzx eax, byte ptr [rip + {}]", "test al, al", "jne 4f", "call 2b", "jmp 3b", "4:",
+                sym STOP, out("eax") _,
+            );
+        }
+    }
     require!(support());
-    let programs: [fn(); 3] =
-        [|| stop_later(poll), || stop_later(count_in_a_register), || stop_later(count_in_memory)];
+    let programs: [fn(); 4] = [
+        || stop_later(poll),
+        || stop_later(test_then_call),
+        || stop_later(count_in_a_register),
+        || stop_later(count_in_memory),
+    ];
     for (seed, program) in (0..).zip(programs) {
         assert_eq!(run(seed, program).unwrap(), run(seed, program).unwrap());
     }
