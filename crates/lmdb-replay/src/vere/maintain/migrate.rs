@@ -21,7 +21,7 @@ use samestep_lmdb_log::Layout;
 ///
 /// If the log already has epochs, the plan only removes leftovers.
 ///
-/// To start a new epoch after the last event, call [`Pier::reload`] and [`plan_roll`](super::plan_roll) afterwards.
+/// To start a new epoch after the last event, open the pier again, and call [`plan_roll`](super::plan_roll).
 ///
 /// # Errors
 ///

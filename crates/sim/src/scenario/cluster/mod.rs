@@ -42,7 +42,7 @@ pub(crate) use fault_stop::FaultStop;
 /// The work of a member during one boot.
 pub(crate) type Body = Rc<dyn Fn(SimContext) -> ProcessFuture>;
 /// The boxed future of a server, a client or a plan of faults, such as the one that
-/// [`Process::run`](crate::Process::run) returns.
+/// the function of its [node](crate::Test::node) returns.
 pub type ProcessFuture = Pin<Box<dyn Future<Output = Result<(), Box<dyn Error>>>>>;
 
 /// A member before it is added to a world.
