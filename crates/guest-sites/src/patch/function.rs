@@ -70,7 +70,7 @@ impl<'a> Function<'a> {
         kinds.iter().enumerate().filter_map(site).collect()
     }
 
-    /// Gives a loop that may spin a site that stays, so that the kernel sees it spin. `body` ends before the jump back.
+    /// Adds a permanent site to a loop that may spin, so that the kernel can detect the spin. `body` excludes the jump back.
     ///
     /// A site without space for a jump traps in each iteration, so such a site stays only as the last resort.
     fn watch_loop(&self, body: Range<usize>, kinds: &mut [Option<Kind>]) {

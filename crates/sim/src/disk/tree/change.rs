@@ -36,7 +36,7 @@ impl Change {
     }
 }
 
-/// What a sync or a power cut does with a change.
+/// The effect of a sync or a power cut on a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
     Applied,
