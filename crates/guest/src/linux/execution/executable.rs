@@ -51,7 +51,11 @@ impl Executable {
 }
 
 /// Adds the variables that each container has. Of two with one name, the later stays.
-pub(super) fn complete(executable: Option<&Executable>, home: &str, environment: Variables) -> Variables {
+pub(super) fn with_default_variables(
+    executable: Option<&Executable>,
+    home: &str,
+    environment: Variables,
+) -> Variables {
     let own = executable
         .and_then(Executable::prefix)
         .map(|it| [it.join("bin").as_os_str().as_bytes(), b":"].concat());
@@ -63,7 +67,10 @@ pub(super) fn complete(executable: Option<&Executable>, home: &str, environment:
 }
 
 /// The absolute paths of the host that a program sees. A program in a root directory has no `executable` of the host.
-pub(super) fn shares(executable: Option<&Executable>, wanted: &[PathBuf]) -> Result<Vec<PathBuf>, RunError> {
+pub(super) fn visible_host_paths(
+    executable: Option<&Executable>,
+    wanted: &[PathBuf],
+) -> Result<Vec<PathBuf>, RunError> {
     let mut all = Vec::new();
     if let Some(executable) = executable {
         all.extend(SYSTEM_FILES.map(PathBuf::from));

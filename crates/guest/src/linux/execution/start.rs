@@ -143,8 +143,8 @@ impl Setup {
             }
             Main::Executable(name) => {
                 let found = self.layer.is_none().then(|| Executable::find(name)).transpose()?;
-                environment = executable::complete(found.as_ref(), &account.home, environment);
-                self.node.share(executable::shares(found.as_ref(), &settings.shares)?);
+                environment = executable::with_default_variables(found.as_ref(), &account.home, environment);
+                self.node.share(executable::visible_host_paths(found.as_ref(), &settings.shares)?);
                 self.executable(found.map_or_else(|| name.clone(), |it| it.path), &environment, member)
             }
         };

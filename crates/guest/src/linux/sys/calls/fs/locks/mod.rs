@@ -1,5 +1,7 @@
 //! Locks on files: flock(2), and those of fcntl(2).
 
+pub(crate) mod running;
+
 use std::ops::Range;
 
 use super::contents;

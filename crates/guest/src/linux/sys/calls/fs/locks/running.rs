@@ -3,16 +3,16 @@
 use std::fs::File;
 use std::sync::Arc;
 
-use super::path::Resolved;
-use super::users::check_access;
 use crate::linux::kernel::{Contents, MemoryFile, NamedFile, RunningFile};
 use crate::linux::process::with_kernel;
 use crate::linux::sys::calls::arguments::Flags;
 use crate::linux::sys::calls::errno;
+use crate::linux::sys::calls::fs::path::Resolved;
+use crate::linux::sys::calls::fs::users::check_access;
 use crate::linux::wire::{Errno, Stat};
 
 /// Refuses an open that could change a running executable.
-pub(super) fn check_open(path: &Resolved, flags: Flags) -> Result<(), Errno> {
+pub(crate) fn check_open(path: &Resolved, flags: Flags) -> Result<(), Errno> {
     let is_exclusive = flags.has(libc::O_CREAT) && flags.has(libc::O_EXCL);
     if flags.has(libc::O_ACCMODE | libc::O_TRUNC)
         && !is_exclusive

@@ -1,4 +1,8 @@
-//! The output, the warnings and the verdict of a run.
+//! Passes the reports of a program on to the providers and the simulator.
+
+mod output;
+mod panics;
+mod verdict;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ffi::OsStr;
@@ -11,13 +15,14 @@ use std::time::Duration;
 
 use samestep_provider_traits::simulator::{self, Simulator, ThreadEvent};
 
+use self::output::FailedOpen;
+use self::panics::Panic;
 use super::inputs::{self, Inspected};
-use super::lines::{Lines, without_colours};
+use super::lines::Lines;
 use super::symbols::{CallSite, UNKNOWN_CALLER, call_site, identity, is_resumed_panic, own_frames};
 use crate::error::{RunError, WaitingThread};
 use crate::linux::advice::Advice;
 use crate::linux::erased::Providers;
-use crate::linux::kernel::is_crash;
 use crate::linux::wire::{BlockedThread, Errno, ExitReason, Report, Stack, Step, Stream};
 use crate::service::Tracer;
 use crate::settings::{Main, Output, Settings};
@@ -54,19 +59,6 @@ pub(super) struct Reporter {
     printed_panics: Vec<Panic>,
     /// The threads of a program that has a deadlock, unless the test sends it a signal.
     stalled: Option<Vec<BlockedThread>>,
-}
-
-struct FailedOpen {
-    path: String,
-    errno: Errno,
-    /// Whether the program has not waited since.
-    is_last_step: bool,
-}
-
-struct Panic {
-    thread: String,
-    location: String,
-    message: String,
 }
 
 impl Reporter {
@@ -224,141 +216,9 @@ impl Reporter {
         });
     }
 
-    pub(super) fn verdict(mut self, exit_reason: ExitReason) -> Result<(), RunError> {
-        let errors = self.errors();
-        if matches!(exit_reason, ExitReason::Exited(1..) | ExitReason::Signal(_)) {
-            self.main_panics.clear();
-        }
-        Err(match exit_reason {
-            ExitReason::Exited(0) => return self.judge_main_panics(),
-            ExitReason::Exited(code) => RunError::Exited { code, errors },
-            ExitReason::Signal(signal) => {
-                let error = RunError::Signal { signal: signal.into(), errors };
-                // The supervisor of a Compose file judges the exits of its services.
-                if self.restarts && is_crash(signal) && !self.allows_panics && !self.is_service {
-                    return Err(self.fail_by_default(error));
-                }
-                if self.restarts {
-                    self.providers
-                        .warn(&format!("signal {signal}"), &format!("a restart hid an error: {error}"));
-                }
-                error
-            }
-            // On Linux the process would hang, and no supervisor would restart it.
-            ExitReason::Deadlock(threads) => {
-                self.simulator.iter().for_each(|it| it.note_deadlock());
-                self.fail_if_hidden(RunError::Deadlock { threads: waiting_threads(threads) })
-            }
-            ExitReason::NotImplemented { call, stack } => self.fail(match call_site(&stack) {
-                // The standard library prepares a child process, such as by a socket to it.
-                CallSite { operation, caller }
-                    if operation.starts_with("process::") && self.executable.is_none() =>
-                {
-                    RunError::ChildProcess { call: operation, caller }
-                }
-                CallSite { caller, .. } => RunError::NotImplemented { call, caller },
-            }),
-            ExitReason::ChildProcess { call, stack } => {
-                self.fail(RunError::ChildProcess { call, caller: call_site(&stack).caller })
-            }
-            ExitReason::NotExecutable(reason) => {
-                self.fail(RunError::Executable { path: self.executable.clone().unwrap_or_default(), reason })
-            }
-            ExitReason::Stuck { stack } => {
-                self.fail(RunError::Stuck { caller: call_site(&stack).caller, limit: self.compute_limit })
-            }
-        })
-    }
-
-    /// The error of a process that ended without a last turn, which may have had a failed check.
-    pub(super) fn lost(mut self, signal: Option<i32>, has_overflowed: bool) -> RunError {
-        let errors = self.errors();
-        self.fail_if_hidden(if has_overflowed {
-            RunError::Signal { signal: libc::SIGSEGV, errors: errors + "a thread has overflowed its stack\n" }
-        } else {
-            RunError::Signal { signal: signal.unwrap_or(0), errors }
-        })
-    }
-
-    fn fail_if_hidden(&self, error: RunError) -> RunError {
-        if self.restarts { self.fail(error) } else { error }
-    }
-
-    /// Fails the whole run with an error that a restart of the program must not hide.
-    pub(super) fn fail(&self, error: RunError) -> RunError {
-        self.fail_with_advice(error, "")
-    }
-
-    /// Fails the whole run with a panic or a crash that the test could allow.
-    fn fail_by_default(&self, error: RunError) -> RunError {
-        self.fail_with_advice(error, &format!("\n    {}", Advice::AllowPanics.text(self.is_service)))
-    }
-
-    fn fail_with_advice(&self, error: RunError, advice: &str) -> RunError {
-        let cause = match &error {
-            // Tests that skip on such a machine look at this error.
-            RunError::Unsupported(_) => return error,
-            RunError::NotImplemented { call, .. } | RunError::ChildProcess { call, .. } => call.clone(),
-            RunError::Panicked { location, .. } => format!("panicked at {location}"),
-            RunError::Stuck { .. } => "stuck".to_owned(),
-            RunError::Deadlock { .. } => "deadlock".to_owned(),
-            RunError::Signal { signal, .. } => format!("signal {signal}"),
-            _ => error.to_string(),
-        };
-        if let (RunError::Deadlock { .. }, Some(simulator)) = (&error, &self.simulator) {
-            simulator.note_deadlock();
-        }
-        let source =
-            std::error::Error::source(&error).map(|source| format!(": {source}")).unwrap_or_default();
-        let message = match &error {
-            // A service has no setting for the limit.
-            RunError::Stuck { caller, limit } if self.is_service => {
-                format!("the program computed for {limit:?} without a system call, in {caller}")
-            }
-            _ => format!("{error}{source}{advice}"),
-        };
-        self.deliver(
-            |providers| providers.fail(&cause, &message),
-            |simulator| simulator.fail(&cause, &message),
-        );
-        error
-    }
-
-    /// Passes a verdict to the providers. If they do not forward it to the simulator, passes it there too.
-    fn deliver(&self, to_providers: impl FnOnce(&Providers), to_simulator: impl FnOnce(&dyn Simulator)) {
-        let Some(simulator) = &self.simulator else { return to_providers(&self.providers) };
-        let count = simulator.verdict_count();
-        to_providers(&self.providers);
-        if simulator.verdict_count() == count {
-            to_simulator(simulator.as_ref());
-        }
-    }
-
     /// Sets the threads to report as a deadlock if the program is dropped.
     pub(super) fn set_stalled(&mut self, threads: Option<Vec<BlockedThread>>) {
         self.stalled = threads;
-    }
-
-    /// Ends the output, and returns the last part of standard error. It names the path of a failed open(2) if the
-    /// program ended right after it, or printed its error.
-    pub(super) fn errors(&mut self) -> String {
-        self.lines.finish().into_iter().for_each(|(stream, line)| self.emit(stream, &line));
-        let mut errors = std::mem::take(&mut self.errors);
-        if errors.is_empty() {
-            errors.extend(self.last_output.drain(..).map(|line| line + "\n"));
-        }
-        if let Some(failed) = &self.failed_open
-            && (failed.is_last_step || failed.is_printed_in(&errors))
-        {
-            errors = format!("{errors}note: {}\n", failed.describe());
-        }
-        if self.executable.is_some() && errors.contains("error while loading shared libraries") {
-            let setting = Advice::Share.text(self.is_service);
-            errors = format!(
-                "{errors}note: the node sees a library outside of the system's directories only with {setting}\n"
-            );
-        }
-        errors
     }
 
     pub(super) fn note_input(&mut self, path: Vec<u8>) -> Arc<Inspected> {
@@ -431,53 +291,6 @@ impl Reporter {
         self.providers.warn("io_uring is blocked", &message);
     }
 
-    /// A panic of `main` can still end the program. In a Compose file, an exit is the supervisor's to judge, and a script
-    /// may run a command again after its panic.
-    fn handle_panic(&mut self, panic: Panic, is_survived: bool) -> Result<(), RunError> {
-        let is_of_main = panic.thread == "main";
-        let is_hidden =
-            if self.is_service { is_survived && !is_of_main } else { self.restarts || !is_of_main };
-        if is_hidden && !self.allows_panics {
-            return Err(self.fail_by_default(panic.into()));
-        }
-        if self.restarts {
-            self.warn_of_panic(&panic, "went on, or was restarted");
-        } else if !is_of_main {
-            self.warn_of_panic(&panic, "went on");
-        } else if self.main_panics.iter().all(|earlier| earlier.location != panic.location) {
-            self.main_panics.push(panic);
-        }
-        Ok(())
-    }
-
-    /// Judges the panics of `main` with which the program has not ended.
-    fn judge_main_panics(&mut self) -> Result<(), RunError> {
-        for panic in std::mem::take(&mut self.main_panics) {
-            if !self.allows_panics && !self.is_service {
-                return Err(self.fail_by_default(panic.into()));
-            }
-            self.warn_of_panic(&panic, "did not exit with this panic");
-        }
-        Ok(())
-    }
-
-    /// After a fault, a server of a Compose file may abort a child on purpose, as PostgreSQL does after a failed sync.
-    fn handle_crashed_child(&self, signal: i32, text: &str) -> Result<(), RunError> {
-        let is_defect = matches!(signal, libc::SIGSEGV | libc::SIGILL | libc::SIGFPE);
-        let may_abort = self.is_service && self.simulator.as_ref().is_some_and(|it| it.has_faults());
-        if !self.allows_panics && (is_defect || !may_abort) {
-            return Err(self.fail_by_default(RunError::Signal { signal, errors: text.to_owned() }));
-        }
-        self.providers.warn(text, &format!("{text}. The program went on"));
-        Ok(())
-    }
-
-    fn warn_of_panic(&self, Panic { thread, location, message }: &Panic, outcome: &str) {
-        let text =
-            format!("thread {:?} panicked at {location}: {message}. The program {outcome}", name(thread));
-        self.providers.warn(location, &text);
-    }
-
     fn warn(&self, message: &str, stack: &Stack) {
         let caller = self.providers.wants_places().then(|| call_site(stack).caller);
         let caller = caller.filter(|caller| caller != UNKNOWN_CALLER);
@@ -487,32 +300,6 @@ impl Reporter {
             &cause,
             &caller.map_or_else(|| message.to_owned(), |caller| format!("in {caller}: {message}")),
         );
-    }
-
-    fn emit(&mut self, stream: Stream, line: &str) {
-        (self.output.on_line)(line);
-        let line = &without_colours(line);
-        if !line.is_empty() {
-            self.simulator.iter().for_each(|it| it.print_line(line));
-        }
-        if stream == Stream::Stdout && self.executable.is_some() {
-            self.last_output.push_back(line.clone());
-            self.last_output.drain(..self.last_output.len().saturating_sub(OUTPUT_LINES_MAX));
-        }
-        if stream == Stream::Stderr && self.executable.is_some() {
-            match (Panic::parse(line), self.printed_panics.last_mut()) {
-                (Some(panic), _) => self.printed_panics.push(panic),
-                (None, Some(last)) if last.message.is_empty() => last.message.clone_from(line),
-                (None, _) => {}
-            }
-        }
-        if stream == Stream::Stderr {
-            self.errors.push_str(line);
-            self.errors.push('\n');
-            let excess = self.errors.len().saturating_sub(ERRORS_BYTES_MAX);
-            let start = (excess..self.errors.len()).find(|index| self.errors.is_char_boundary(*index));
-            self.errors.drain(..start.unwrap_or(0));
-        }
     }
 }
 
@@ -526,38 +313,6 @@ impl Drop for Reporter {
         }
         // An error has failed the whole run already.
         let _error = self.judge_main_panics();
-    }
-}
-
-impl From<Panic> for RunError {
-    fn from(Panic { thread, location, message }: Panic) -> Self {
-        Self::Panicked { thread: name(&thread).to_owned(), location, message }
-    }
-}
-
-impl Panic {
-    /// Reads the first line that Rust's standard library prints: `thread 'main' (7) panicked at src/main.rs:2:5:`.
-    fn parse(line: &str) -> Option<Self> {
-        let (thread, location) =
-            line.strip_prefix("thread '")?.strip_suffix(':')?.split_once(" panicked at ")?;
-        Some(Self {
-            thread: thread.rsplit_once('\'')?.0.to_owned(),
-            location: location.to_owned(),
-            message: String::new(),
-        })
-    }
-}
-
-impl FailedOpen {
-    fn describe(&self) -> String {
-        format!("the program could not open {:?}: {}", self.path, io::Error::from_raw_os_error(self.errno))
-    }
-
-    /// Whether a text has the `Display` or the `Debug` form of the error.
-    fn is_printed_in(&self, text: &str) -> bool {
-        [format!("(os error {})", self.errno), format!("code: {},", self.errno)]
-            .iter()
-            .any(|form| text.contains(form))
     }
 }
 
@@ -588,7 +343,3 @@ fn has_useful_site(thread: &WaitingThread) -> bool {
 fn name(thread: &str) -> &str {
     if thread.is_empty() { "<unnamed>" } else { thread }
 }
-
-/// Enough for a panic message with a backtrace.
-const ERRORS_BYTES_MAX: usize = 16 * 1024;
-const OUTPUT_LINES_MAX: usize = 5;
