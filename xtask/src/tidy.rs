@@ -1,5 +1,6 @@
 //! The rules of this workspace that the compiler does not know, one per module.
 
+mod comments;
 mod dirs;
 mod edges;
 mod layout;
@@ -53,6 +54,7 @@ fn check(root: &Path) -> Result<Vec<Violation>, Box<dyn Error>> {
 type Rule = fn(&Tree) -> Vec<Violation>;
 
 const RULES: &[Rule] = &[
+    comments::check,
     edges::check,
     dirs::check,
     layout::check,

@@ -1,4 +1,4 @@
-//! One history through every API of the log.
+//! One history through `Wal` and `AsyncWal`, whose contents must be equal.
 
 use std::path::Path;
 

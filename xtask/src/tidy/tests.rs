@@ -283,6 +283,13 @@ fn stubs_are_reported() {
     check(&[(path, &innocent)], &[]);
 }
 
+#[test]
+fn a_doc_comment_names_its_subject() {
+    let text = "struct A {\n/// Those of a search. // refused\na: u8,\n/// That in use. // refused\n/// More.\nb: u8,\n\
+                /// The old limit.\n/// That of the node is lower.\nc: u8,\n/// That run has failed.\nd: u8,\n}\n";
+    check_marked("crates/wal/src/frame.rs", text);
+}
+
 /// Checks that exactly the lines of `text` that end with `// refused` are violations, in a file at `path`.
 #[track_caller]
 fn check_marked(path: &str, text: &str) {

@@ -28,7 +28,7 @@ pub(crate) struct ProviderDisk<S: StorageProvider> {
     shared: Rc<SharedFiles<S::File>>,
     /// [`Self::reader`] has created this handle.
     is_reader: bool,
-    /// Those of the file `LOCK` and of the directory.
+    /// The locks on the file `LOCK` and on the directory.
     locks: Vec<S::Lock>,
     /// Exists while this handle holds the locks.
     locked: Option<Rc<()>>,
