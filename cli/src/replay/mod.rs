@@ -63,7 +63,7 @@ pub(crate) fn repeat(
 ) -> Result<Verdict> {
     let search = FixSearch {
         similar_runs: args.runs.or(args.logs.then_some(0)),
-        neighbours: neighbours(line, &output.directory),
+        other_saved_failures: other_saved_failures(line, &output.directory),
         has_short_runs: project.has_short_runs(),
         jobs: args.jobs.map(NonZeroUsize::get),
         snapshots: Project::SNAPSHOTS,
@@ -116,7 +116,7 @@ fn verdict_of_failure(run: &ExplainedRun, which: &str) -> Verdict {
 
 /// The saved lines of all failures in `directory` and in its fellow shards, if `line` is one of them. Each search clears
 /// its directory, so they are those of one search.
-fn neighbours(line: &str, directory: &Path) -> Vec<String> {
+fn other_saved_failures(line: &str, directory: &Path) -> Vec<String> {
     let directory = directory.canonicalize().unwrap_or_default();
     let shards = directory
         .parent()

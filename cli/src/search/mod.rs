@@ -16,7 +16,7 @@ use crate::files::{Files, create_for_failures};
 use crate::report::{Report, Shard};
 use crate::terminal::{counted, note};
 use crate::{Result, merge, signals};
-use progress::{Narration, print_estimate};
+use progress::{StartupLog, print_estimate};
 
 /// A loaded project, and the destinations of its failures.
 pub(crate) struct Target<'a> {
@@ -86,23 +86,23 @@ fn search_files(args: &SearchArgs, files: &Files, empty: &Report) -> Result<Repo
     let output = files
         .output(project, args.directory_in(args.output.clone().unwrap_or_else(|| files.default_output())))?;
     args.announce(project.name(), empty);
-    let narration = Narration::new(args.verbose);
-    files.overview(project).into_iter().for_each(|line| narration.add(line));
+    let startup_log = StartupLog::new(args.verbose);
+    files.overview(project).into_iter().for_each(|line| startup_log.add(line));
     Files::print_images(project);
     if !samestep_guest::tracks_dirty_pages() {
-        narration.add(SLOW_MAPPINGS.to_owned());
+        startup_log.add(SLOW_MAPPINGS.to_owned());
     }
     let target = Target {
         project,
         output,
         regressions: files.regressions(),
-        listener: narration.listener(),
+        listener: startup_log.listener(),
         begin: &|_| Ok(()),
         notes: files.orphaned_regressions(),
     };
     let report = search(args, target, empty)?;
     if report.reason_kind == Some(Doubt::NeverReady) || report.runs == 0 {
-        narration.print_withheld();
+        startup_log.print_withheld();
     }
     Ok(report)
 }

@@ -14,12 +14,12 @@ use crate::terminal::{counted, note};
 /// The roles of the services, and the course of the run without faults. Without `--verbose`, they are printed only if
 /// the system does not start, or keeps the user waiting.
 #[derive(Clone)]
-pub(crate) struct Narration {
+pub(crate) struct StartupLog {
     silent_until: Instant,
     withheld: Arc<Mutex<Vec<String>>>,
 }
 
-impl Narration {
+impl StartupLog {
     pub(crate) fn new(is_verbose: bool) -> Self {
         Self {
             silent_until: Instant::now() + if is_verbose { Duration::ZERO } else { SILENCE_MAX },
@@ -39,7 +39,7 @@ impl Narration {
     /// A line that differs from an earlier one only in numbers is left out.
     pub(crate) fn listener(&self) -> Listener {
         self.add("  the run without faults comes first:".to_owned());
-        let (narration, seen) = (self.clone(), Mutex::new(BTreeSet::new()));
+        let (startup_log, seen) = (self.clone(), Mutex::new(BTreeSet::new()));
         Listener::new(move |line| {
             if line.node != Project::NARRATOR {
                 return;
@@ -47,7 +47,7 @@ impl Narration {
             let (subject, rest) = line.text.split_once(' ').unwrap_or((line.text, ""));
             let shape = (subject.to_owned(), rest.replace(char::is_numeric, ""));
             if seen.lock().is_ok_and(|mut seen| seen.insert(shape)) {
-                narration.add(format!("  {:>8.3}s  {}", line.time.as_secs_f64(), line.text));
+                startup_log.add(format!("  {:>8.3}s  {}", line.time.as_secs_f64(), line.text));
             }
         })
     }

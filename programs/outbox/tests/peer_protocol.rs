@@ -8,8 +8,8 @@ use serde::de::DeserializeOwned;
 use tokio::io::{join, sink};
 
 use channel::Channel;
+use cluster_identity::ClusterIdentity;
 use hello::Hello;
-use lineage::Lineage;
 use types::{Call, Reply};
 
 #[path = "../../../crates/outbox/src/cluster/protocol/channel.rs"]
@@ -37,10 +37,13 @@ async fn a_client_reads_the_replies_of_version_1() {
 
 async fn read<T: Debug + DeserializeOwned>(recorded: &'static [u8], is_client: bool, expected: &str) {
     let stream = Box::new(join(recorded, sink()));
-    let hello = Hello::new(1, [1; 16], Lineage::Founded);
+    let hello = Hello::new(1, [1; 16], ClusterIdentity::Founded);
     let (mut channel, peer) =
         Channel::open(stream, b"the secret of the test", is_client, &hello).await.unwrap();
-    assert_eq!((peer.id, peer.log, peer.lineage(), peer.process), (2, [2; 16], Lineage::Founded, None));
+    assert_eq!(
+        (peer.id, peer.log, peer.cluster(), peer.process),
+        (2, [2; 16], ClusterIdentity::Founded, None)
+    );
     assert!(channel.receive::<bool>().await.unwrap(), "the peer admits this node");
     for line in expected.lines() {
         let message = format!("{:?}", channel.receive::<T>().await.unwrap());
@@ -56,11 +59,11 @@ mod error {
     pub(crate) use samestep_outbox::Error;
 }
 
-mod lineage {
+mod cluster_identity {
     pub(crate) type ClusterId = [u8; 16];
 
     #[derive(Clone, Copy, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
-    pub(crate) enum Lineage {
+    pub(crate) enum ClusterIdentity {
         #[default]
         Founded,
         Named(ClusterId),

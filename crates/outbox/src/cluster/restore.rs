@@ -9,7 +9,7 @@ use openraft::{BasicNode, CommittedLeaderId, LogId, Membership, StoredMembership
 
 use super::machine::Progress;
 use super::options::Cluster;
-use super::protocol::lineage::Lineage;
+use super::protocol::cluster_identity::ClusterIdentity;
 use super::protocol::types::encode;
 use super::{raft_log, stopped};
 use crate::error::Error;
@@ -53,7 +53,7 @@ impl Founder {
         log.wal().clone().close().await.map_err(Error::log)?;
         let members =
             Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, BasicNode::new(address))]));
-        let digests = store.call(|store| Lineage::begin(store).map(|()| store.digests())).await?;
+        let digests = store.call(|store| ClusterIdentity::begin(store).map(|()| store.digests())).await?;
         Ok(encode(&Progress {
             applied: Some(entry),
             membership: StoredMembership::new(Some(entry), members),

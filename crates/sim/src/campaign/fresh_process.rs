@@ -21,7 +21,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
-use crate::campaign::determinism::Witness;
+use crate::campaign::determinism::RunRecording;
 use crate::campaign::environment::TestName;
 use crate::campaign::replay_line::Replay;
 use crate::kernel::trace::Keep;
@@ -119,7 +119,7 @@ impl FreshProcess {
     }
 
     /// Makes the run in a fresh process.
-    pub(crate) fn run(&self, request: &Request, keep: Keep) -> Result<Witness, FreshProcessError> {
+    pub(crate) fn run(&self, request: &Request, keep: Keep) -> Result<RunRecording, FreshProcessError> {
         let run = Replay { seed: request.seed, config: request.config, tape: request.tape.clone() };
         let file = NamedTempFile::with_prefix("samestep-sim-").map_err(FreshProcessError::Start)?;
         let asked = ChildRequest {
@@ -152,8 +152,8 @@ impl ChildRequest {
         let Self { run, keeps_tape, keep, file, .. } = self;
         let replay: Replay = run.parse().unwrap_or_else(|error| panic!("{run:?}: {error}"));
         let request = Request { keeps_tape: *keeps_tape, keep: keep.clone(), ..replay.request() };
-        let witness = scenario.run(&request).witness();
-        let text = serde_json::to_vec(&witness)
+        let recording = scenario.run(&request).recording();
+        let text = serde_json::to_vec(&recording)
             .unwrap_or_else(|error| panic!("the result of a run must convert to JSON: {error}"));
         fs::write(file, text).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     }
@@ -180,7 +180,7 @@ fn end_of(mut child: Child) -> Result<ExitStatus, FreshProcessError> {
 }
 
 /// The result that a fresh process wrote to `path`, or `None` if the file is empty.
-fn read_result(path: &Path) -> io::Result<Option<Witness>> {
+fn read_result(path: &Path) -> io::Result<Option<RunRecording>> {
     let mut bytes = Vec::new();
     fs::File::open(path)?.take(ANSWER_BYTES_MAX).read_to_end(&mut bytes)?;
     if bytes.is_empty() {

@@ -41,22 +41,22 @@ pub(crate) fn compare_with_repetitions(
         if whole.abandoned().is_some() {
             return lose_pass(outcome, whole);
         }
-        if whole.witness().is_same(&outcome.witness()) {
+        if whole.recording().is_same(&outcome.recording()) {
             outcome.source = Source::WholeRun;
             attempts = attempts.saturating_sub(1);
         } else {
             *outcome = Outcome { source: Source::RefutedSnapshot, ..whole };
         }
     }
-    let first = outcome.witness();
+    let first = outcome.recording();
     let abandoned = Mutex::new(None);
     let again = |keep| {
         let next = scenario.run(&Request { keep, ..request.clone() });
-        let witness = next.witness();
+        let recording = next.recording();
         if next.abandoned().is_some() {
             *abandoned.lock().unwrap_or_else(PoisonError::into_inner) = Some(next);
         }
-        witness
+        recording
     };
     let mut divergence = (0..attempts).find_map(|_| compare(&first, &again).err());
     if let (None, Some(process)) = (&divergence, process) {

@@ -51,7 +51,7 @@ impl Server {
         let metrics = self.raft.metrics().borrow().clone();
         let (current, replication) = (metrics.membership_config.membership(), metrics.replication?);
         // A new node takes the identity from its first call.
-        self.authenticator.identity.view().lineage.has_identity().then_some(())?;
+        self.authenticator.identity.view().cluster.has_identity().then_some(())?;
         let is_voter = |id: &u64| current.voter_ids().any(|voter| voter == *id);
         let nodes: BTreeMap<_, _> =
             members.into_iter().map(|(id, address)| (id, BasicNode::new(address))).collect();

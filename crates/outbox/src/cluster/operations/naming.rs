@@ -19,7 +19,7 @@ impl Server {
             metrics.state.is_leader()
                 && metrics.last_applied.is_some_and(|id| id.leader_id == metrics.vote.leader_id)
         };
-        let has_identity = || self.authenticator.identity.view().lineage.has_identity();
+        let has_identity = || self.authenticator.identity.view().cluster.has_identity();
         while !has_identity() && metrics.changed().await.is_ok() {
             let may_propose = is_established(&metrics.borrow());
             if may_propose

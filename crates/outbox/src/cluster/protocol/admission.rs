@@ -5,15 +5,15 @@ use std::sync::Arc;
 use openraft::{BasicNode, StoredMembership};
 use sha2::{Digest, Sha256};
 
+use super::cluster_identity::{ClusterIdentity, IdentityMatch};
 use super::hello::{Hello, Seat};
-use super::lineage::{Kinship, Lineage};
 use super::types::{Members, encode};
 use crate::error::REPLACE;
 
 /// A node's knowledge of its cluster at one moment.
 pub(crate) struct View {
     pub(crate) id: u64,
-    pub(crate) lineage: Lineage,
+    pub(crate) cluster: ClusterIdentity,
     pub(crate) membership: Arc<StoredMembership<u64, BasicNode>>,
     /// Empty unless this node is one of them. They replace the membership until there is one.
     pub(crate) founders: Arc<Members>,
@@ -44,23 +44,25 @@ impl View {
     pub(crate) fn judge(&self, peer: &Hello, known_log: Option<[u8; 16]>) -> Result<(), Rejection> {
         let has_other_founders =
             || peer.founders.is_some_and(|other| self.founders_digest().is_some_and(|own| own != other));
-        match (self.lineage.kinship(peer.lineage()), known_log) {
-            (Kinship::Foreign, _) => Err(Rejection::Foreign(peer.id)),
+        match (self.cluster.compare(peer.cluster()), known_log) {
+            (IdentityMatch::Foreign, _) => Err(Rejection::Foreign(peer.id)),
             _ if peer.id == self.id => Err(Rejection::Twin(peer.id)),
-            (Kinship::Open, _) if has_other_founders() => Err(Rejection::OtherFounders(peer.id)),
+            (IdentityMatch::Open, _) if has_other_founders() => Err(Rejection::OtherFounders(peer.id)),
             (_, Some(log)) if log != peer.log => Err(Rejection::OtherDirectory(peer.id)),
             // A voter has copied this cluster's log. A learner may be any node that an operator has named.
-            (Kinship::Unproven, None) if !self.is_voter(peer.id) => Err(Rejection::Stranger(peer.id)),
+            (IdentityMatch::Unproven, None) if !self.is_voter(peer.id) => Err(Rejection::Stranger(peer.id)),
             _ => Ok(()),
         }
     }
 
     /// Whether to remember the Raft log of an accepted `peer`, which has answered at `address`.
     pub(crate) fn remembers(&self, peer: &Hello, address: &str) -> bool {
-        match (self.lineage, peer.lineage()) {
+        match (self.cluster, peer.cluster()) {
             // This node may still join another cluster than the peer's, whose members can have the same ids.
-            (Lineage::Undecided, other) if other != Lineage::Undecided => false,
-            (own, other) => own.kinship(other) == Kinship::Same || self.address(peer.id) == Some(address),
+            (ClusterIdentity::Undecided, other) if other != ClusterIdentity::Undecided => false,
+            (own, other) => {
+                own.compare(other) == IdentityMatch::Same || self.address(peer.id) == Some(address)
+            }
         }
     }
 
@@ -71,7 +73,7 @@ impl View {
     /// beside its own. It believes the other founders. A sole founder has none, and believes any peer.
     pub(crate) fn yields_to(&self, peer: &Hello, address: Option<&str>) -> bool {
         let is_founder = address.is_some_and(|at| self.founders.get(&peer.id).is_some_and(|own| own == at));
-        self.lineage == Lineage::Undecided && (is_founder || self.founders.len() == 1)
+        self.cluster == ClusterIdentity::Undecided && (is_founder || self.founders.len() == 1)
     }
 
     /// The addresses at which the process of `caller` may answer, in the order in which to try them.
@@ -128,7 +130,7 @@ mod tests {
     use openraft::{CommittedLeaderId, LogId, Membership};
 
     use super::*;
-    use Lineage::{Founded, Named, Restored, Undecided};
+    use ClusterIdentity::{Founded, Named, Restored, Undecided};
 
     const LOG: [u8; 16] = [7; 16];
 
@@ -137,11 +139,11 @@ mod tests {
     }
 
     /// Node 1, whose membership of entry 5 has the voter 2 at `b` and the learner 3 at `c`.
-    fn view(lineage: Lineage) -> View {
+    fn view(cluster: ClusterIdentity) -> View {
         let nodes = BTreeMap::from([(1, "a"), (2, "b"), (3, "c")].map(|(id, at)| (id, BasicNode::new(at))));
         let membership =
             StoredMembership::new(Some(entry(5)), Membership::new(vec![BTreeSet::from([1, 2])], nodes));
-        View { id: 1, lineage, membership: membership.into(), founders: Arc::default() }
+        View { id: 1, cluster, membership: membership.into(), founders: Arc::default() }
     }
 
     #[test]

@@ -13,9 +13,9 @@ use tokio::time::timeout;
 
 use super::admission::Rejection;
 use super::channel::{Channel, invalid};
+use super::cluster_identity::{ClusterIdentity, IdentityMatch};
 use super::hello::Hello;
 use super::identity::Identity;
-use super::lineage::{Kinship, Lineage};
 use super::transport::Transport;
 use crate::error::{Error, REPLACE};
 use crate::store::thread::StoreHandle;
@@ -96,8 +96,8 @@ impl Authenticator {
     async fn agree(&self, channel: &mut Channel, peer: &Hello, address: Option<&str>) -> io::Result<()> {
         let (view, verdict) = (self.identity.view(), self.identity.judge(peer));
         // An objection stops a node of an earlier release, so none goes to a node that may have another cluster's data.
-        let may_object =
-            peer.lineage() == Lineage::Undecided || view.lineage.kinship(peer.lineage()) == Kinship::Same;
+        let may_object = peer.cluster() == ClusterIdentity::Undecided
+            || view.cluster.compare(peer.cluster()) == IdentityMatch::Same;
         match verdict {
             Ok(()) => {}
             Err(Rejection::OtherDirectory(_)) if may_object => {}

@@ -3,7 +3,7 @@
 use openraft::LogId;
 use serde::{Deserialize, Serialize};
 
-use super::lineage::{ClusterId, Lineage};
+use super::cluster_identity::{ClusterId, ClusterIdentity};
 
 /// A node's description of itself. Earlier releases ignore the optional fields, and do not send them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -12,8 +12,8 @@ pub(crate) struct Hello {
     pub(crate) id: u64,
     /// The identity of the node's Raft log.
     pub(crate) log: [u8; 16],
-    /// Never `Named`, which earlier releases cannot decode.
-    lineage: Lineage,
+    /// The node's cluster, under the key that the protocol gives it. Never `Named`, which earlier releases cannot decode.
+    lineage: ClusterIdentity,
     /// The identity of a founded cluster.
     name: Option<ClusterId>,
     /// Random, and new at each start. It distinguishes a node from a running copy of its directory.
@@ -32,14 +32,14 @@ pub(crate) struct Seat {
 }
 
 impl Hello {
-    pub(crate) fn new(id: u64, log: [u8; 16], lineage: Lineage) -> Self {
-        if let Lineage::Named(name) = lineage {
+    pub(crate) fn new(id: u64, log: [u8; 16], cluster: ClusterIdentity) -> Self {
+        if let ClusterIdentity::Named(name) = cluster {
             return Self { id, log, name: Some(name), ..Self::default() };
         }
-        Self { id, log, lineage, ..Self::default() }
+        Self { id, log, lineage: cluster, ..Self::default() }
     }
 
-    pub(crate) fn lineage(&self) -> Lineage {
-        self.name.map_or(self.lineage, Lineage::Named)
+    pub(crate) fn cluster(&self) -> ClusterIdentity {
+        self.name.map_or(self.lineage, ClusterIdentity::Named)
     }
 }

@@ -7,8 +7,8 @@ use openraft::{BasicNode, RaftMetrics};
 use tokio::sync::watch;
 
 use super::admission::{Rejection, View};
+use super::cluster_identity::{ClusterId, ClusterIdentity};
 use super::hello::Hello;
-use super::lineage::{ClusterId, Lineage};
 use super::types::Members;
 use crate::error::Error;
 use crate::store::Store;
@@ -28,9 +28,9 @@ struct Inner {
     state: Mutex<State>,
 }
 
-/// The lineage and the logs are copies of the store's, and change only on its thread.
+/// The identity of the cluster and the logs are copies of the store's, and change only on its thread.
 struct State {
-    lineage: Lineage,
+    cluster: ClusterIdentity,
     /// The Raft log that each peer had at the first contact.
     logs: BTreeMap<u64, [u8; 16]>,
     /// The address at which each id has last answered this node, and its greeting.
@@ -48,8 +48,8 @@ impl Identity {
         store: StoreHandle,
     ) -> Result<Self, Error> {
         let load = move |store: &mut Store| {
-            let lineage = Lineage::of(store, !has_entries && store.indices().end.get() == 1);
-            Ok(State { lineage, logs: store.peer_logs(), occupants: BTreeMap::new(), objector: None })
+            let cluster = ClusterIdentity::of(store, !has_entries && store.indices().end.get() == 1);
+            Ok(State { cluster, logs: store.peer_logs(), occupants: BTreeMap::new(), objector: None })
         };
         let state = Mutex::new(store.call(load).await?);
         let founders = Arc::new(if founders.contains_key(&id) { founders.clone() } else { Members::new() });
@@ -67,17 +67,17 @@ impl Identity {
             (Arc::clone(&metrics.membership_config), metrics.last_log_index)
         };
         let (membership, last_index) = self.0.raft.get().map(read).unwrap_or_default();
-        let lineage = match self.lock().lineage {
+        let cluster = match self.lock().cluster {
             // This node has won the first election.
-            Lineage::Undecided if last_index > Some(0) => Lineage::Founded,
-            lineage => lineage,
+            ClusterIdentity::Undecided if last_index > Some(0) => ClusterIdentity::Founded,
+            cluster => cluster,
         };
-        View { id: self.0.id, lineage, membership, founders: Arc::clone(&self.0.founders) }
+        View { id: self.0.id, cluster, membership, founders: Arc::clone(&self.0.founders) }
     }
 
     pub(crate) fn hello(&self) -> Hello {
         let view = self.view();
-        let mut hello = Hello::new(self.0.id, self.0.log, view.lineage);
+        let mut hello = Hello::new(self.0.id, self.0.log, view.cluster);
         hello.process = Some(self.0.process);
         hello.seat = view.seat();
         hello.founders = view.founders_digest();
@@ -131,20 +131,23 @@ impl Identity {
             return Ok(());
         }
         self.remember(peer).await?;
-        match (view.lineage, peer.lineage()) {
+        match (view.cluster, peer.cluster()) {
             // An earlier release may have applied the entry with the identity, or this node lacks it.
-            (Lineage::Founded, Lineage::Named(name)) if view.is_voter(peer.id) => self.adopt_name(name).await,
+            (ClusterIdentity::Founded, ClusterIdentity::Named(name)) if view.is_voter(peer.id) => {
+                self.adopt_name(name).await
+            }
             _ => Ok(()),
         }
     }
 
     /// If this node is empty, makes it a node of the cluster of `leader`, which is about to send data.
     pub(crate) async fn join(&self, leader: &Hello) -> Result<(), Error> {
-        if self.view().lineage != Lineage::Undecided {
+        if self.view().cluster != ClusterIdentity::Undecided {
             return Ok(());
         }
-        let lineage = Some(leader.lineage()).filter(|it| it.has_identity()).unwrap_or(Lineage::Founded);
-        if self.change(lineage, |old| old == Lineage::Undecided).await? {
+        let cluster =
+            Some(leader.cluster()).filter(|it| it.has_identity()).unwrap_or(ClusterIdentity::Founded);
+        if self.change(cluster, |old| old == ClusterIdentity::Undecided).await? {
             self.remember(leader).await?;
         }
         Ok(())
@@ -152,21 +155,25 @@ impl Identity {
 
     /// Stores the identity of this node's cluster, unless it has one.
     pub(crate) async fn adopt_name(&self, name: ClusterId) -> Result<(), Error> {
-        if !self.lock().lineage.has_identity() {
-            self.change(Lineage::Named(name), |old| !old.has_identity()).await?;
+        if !self.lock().cluster.has_identity() {
+            self.change(ClusterIdentity::Named(name), |old| !old.has_identity()).await?;
         }
         Ok(())
     }
 
-    /// Changes the lineage durably if the present one `is_replaced`, and returns that.
-    async fn change(&self, new: Lineage, is_replaced: fn(Lineage) -> bool) -> Result<bool, Error> {
+    /// Changes the identity of the cluster durably if the present one `is_replaced`, and returns that.
+    async fn change(
+        &self,
+        new: ClusterIdentity,
+        is_replaced: fn(ClusterIdentity) -> bool,
+    ) -> Result<bool, Error> {
         let this = self.clone();
         let change = move |store: &mut Store| {
-            let old = this.lock().lineage;
+            let old = this.lock().cluster;
             if is_replaced(old) {
                 assert!(!old.has_identity(), "a node must keep the identity of its cluster");
                 new.save(store)?;
-                this.lock().lineage = new;
+                this.lock().cluster = new;
             }
             Ok(is_replaced(old))
         };

@@ -34,17 +34,17 @@ impl Link {
                 };
                 let body = encode(&call);
                 let exchange = async {
-                    // The peer judges the calls of a connection by the lineage in its greeting.
-                    let lineage = authenticator.identity.view().lineage;
+                    // The peer judges the calls of a connection by the identity of the cluster in its greeting.
+                    let cluster = authenticator.identity.view().cluster;
                     let mut channel = match connection.take() {
-                        Some((channel, greeted_as)) if greeted_as == lineage => channel,
+                        Some((channel, greeted_as)) if greeted_as == cluster => channel,
                         _ => authenticator.connect(id, &address).await?,
                     };
                     channel.send_encoded(&body).await?;
                     match channel.receive().await? {
                         Reply::Refused(reason) => Err(invalid(&reason)),
                         reply => {
-                            connection = Some((channel, lineage));
+                            connection = Some((channel, cluster));
                             Ok(reply)
                         }
                     }

@@ -3,10 +3,10 @@
 pub(super) mod admission;
 pub(super) mod authenticator;
 pub(super) mod channel;
+pub(super) mod cluster_identity;
 pub(super) mod hello;
 pub(super) mod history;
 pub(super) mod identity;
-pub(super) mod lineage;
 pub(super) mod link;
 pub(super) mod transport;
 pub(super) mod types;

@@ -4,26 +4,27 @@
 //! keys, addresses and the real time differ. In a fresh process, the statics of earlier runs are missing, and code has
 //! other addresses. If the program depends on one of these, the runs differ as soon as any recorded event changes: a
 //! message, a timer, a random draw, a task, a disk operation, a note, a check, or their order.
-mod witness;
+mod recording;
 
+use std::convert::Infallible;
 use std::thread;
 
 use crate::campaign::determinism::heap_shape::Shuffled;
 use crate::failure::Divergence;
 use crate::kernel::trace::Keep;
 use crate::run::fresh_thread::mark_thread_fresh;
-pub(crate) use witness::Witness;
+pub(crate) use recording::RunRecording;
 
 /// Executes the run, and keeps the requested data.
-pub(crate) type Run<'a> = dyn Fn(Keep) -> Witness + Sync + 'a;
+pub(crate) type Run<'a> = dyn Fn(Keep) -> RunRecording + Sync + 'a;
 
 /// Repeats a run on another thread with another heap layout, and compares it with `first`.
 ///
 /// # Errors
 ///
 /// [`Divergence`] if the runs differ.
-pub(crate) fn compare(first: &Witness, run: &Run<'_>) -> Result<(), Box<Divergence>> {
-    let there = |attempt, keep| Ok::<_, Never>(on_perturbed_thread(first.seed, attempt, || run(keep)));
+pub(crate) fn compare(first: &RunRecording, run: &Run<'_>) -> Result<(), Box<Divergence>> {
+    let there = |attempt, keep| Ok::<_, Infallible>(on_perturbed_thread(first.seed, attempt, || run(keep)));
     let Ok(divergence) =
         Comparison { environment: "on another thread and heap", run, there: &there }.of(first);
     divergence.map_or(Ok(()), Err)
@@ -35,9 +36,9 @@ pub(crate) fn compare(first: &Witness, run: &Run<'_>) -> Result<(), Box<Divergen
 ///
 /// The error of `process`.
 pub(crate) fn compare_with_process<E>(
-    first: &Witness,
+    first: &RunRecording,
     run: &Run<'_>,
-    process: &dyn Fn(Keep) -> Result<Witness, E>,
+    process: &dyn Fn(Keep) -> Result<RunRecording, E>,
 ) -> Result<Option<Box<Divergence>>, E> {
     let there = |_, keep| process(keep);
     Comparison { environment: "in a process of its own", run, there: &there }.of(first)
@@ -49,11 +50,11 @@ struct Comparison<'a, E> {
     environment: &'static str,
     run: &'a Run<'a>,
     /// Executes the run in the other environment. The first argument is the number of the attempt, from 0.
-    there: &'a dyn Fn(u64, Keep) -> Result<Witness, E>,
+    there: &'a dyn Fn(u64, Keep) -> Result<RunRecording, E>,
 }
 
 impl<E> Comparison<'_, E> {
-    fn of(&self, first: &Witness) -> Result<Option<Box<Divergence>>, E> {
+    fn of(&self, first: &RunRecording) -> Result<Option<Box<Divergence>>, E> {
         let second = (self.there)(0, Keep::Hash)?;
         if first.is_same(&second) {
             return Ok(None);
@@ -71,7 +72,7 @@ impl<E> Comparison<'_, E> {
     }
 
     /// Two runs that differ, with all their events.
-    fn whole(&self, attempt: u64) -> Result<Option<(Witness, Witness)>, E> {
+    fn whole(&self, attempt: u64) -> Result<Option<(RunRecording, RunRecording)>, E> {
         let (left, right) = ((self.run)(Keep::All), (self.there)(attempt, Keep::All)?);
         Ok((!left.is_same(&right)).then_some((left, right)))
     }
@@ -79,9 +80,9 @@ impl<E> Comparison<'_, E> {
     /// Two runs that differ, with the events around the first difference. First finds the two checkpoints around the
     /// difference, then repeats the runs to keep the events between them. Returns `None` if the runs do not differ
     /// there again.
-    fn bisect(&self, attempt: u64) -> Result<Option<(Witness, Witness)>, E> {
+    fn bisect(&self, attempt: u64) -> Result<Option<(RunRecording, RunRecording)>, E> {
         let (left, right) = ((self.run)(Keep::Checkpoints), (self.there)(2 * attempt, Keep::Checkpoints)?);
-        let difference = |left: &Witness, right: &Witness| {
+        let difference = |left: &RunRecording, right: &RunRecording| {
             Some(left.checkpoints.as_ref()?.first_difference(right.checkpoints.as_ref()?))
         };
         let Some(found) = difference(&left, &right).filter(|_| !left.is_same(&right)) else {
@@ -96,7 +97,11 @@ impl<E> Comparison<'_, E> {
 
     /// Repeats both runs to record the bytes that the first differing event moved. Returns the given pair if the runs
     /// do not differ there again.
-    fn record_payloads(&self, attempt: u64, pair: (Witness, Witness)) -> Result<(Witness, Witness), E> {
+    fn record_payloads(
+        &self,
+        attempt: u64,
+        pair: (RunRecording, RunRecording),
+    ) -> Result<(RunRecording, RunRecording), E> {
         let Some(number) = pair.0.differing_move(&pair.1) else { return Ok(pair) };
         let window = number.saturating_sub(EVENTS_BEFORE)..number + 1;
         let again = ((self.run)(Keep::Window(window.clone())), (self.there)(!attempt, Keep::Window(window))?);
@@ -106,7 +111,7 @@ impl<E> Comparison<'_, E> {
 }
 
 /// Calls `run` on a new thread, with a heap that is full of holes.
-fn on_perturbed_thread(seed: u64, attempt: u64, run: impl FnOnce() -> Witness + Send) -> Witness {
+fn on_perturbed_thread(seed: u64, attempt: u64, run: impl FnOnce() -> RunRecording + Send) -> RunRecording {
     thread::scope(|scope| {
         let run = scope.spawn(move || {
             let _holes = Shuffled::new(seed ^ attempt);
@@ -116,9 +121,6 @@ fn on_perturbed_thread(seed: u64, attempt: u64, run: impl FnOnce() -> Witness + 
         run.join().expect("a run must catch the panics of its test")
     })
 }
-
-/// An error that cannot occur.
-enum Never {}
 
 /// Maximum number of repetitions to locate a difference.
 const ATTEMPTS: u64 = 5;

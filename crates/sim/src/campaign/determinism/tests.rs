@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use samestep_provider_traits::{RandomProvider, TaskProvider, TimeProvider};
 
-use super::{Divergence, EVENTS_KEPT_MAX, Witness, compare, compare_with_process};
+use super::{Divergence, EVENTS_KEPT_MAX, RunRecording, compare, compare_with_process};
 use crate::kernel::time::SimTime;
 use crate::kernel::trace::{Keep, TraceEvent};
 use crate::run::RunPlan;
@@ -32,7 +32,8 @@ fn check_determinism(
         fresh_thread::in_campaign(plan.config.seed, || run_one(&plan, setup, &mut |_| {}))
     };
     let first = run(Keep::Hash);
-    compare(&Witness::of(&first, Vec::new()), &|keep| Witness::of(&run(keep), Vec::new())).map(|()| first)
+    compare(&RunRecording::of(&first, Vec::new()), &|keep| RunRecording::of(&run(keep), Vec::new()))
+        .map(|()| first)
 }
 
 /// Sleeps for a number of microseconds derived from each of `numbers`, one after the other.
@@ -202,7 +203,7 @@ fn tables_that_differ_are_a_difference_though_no_event_is() {
     let setup = |world: &SimWorld| sleeps(world, || vec![1, 2, 3]);
     let report = check_determinism(&plan(1), &setup).unwrap();
     let shown = |leader: u32| vec!["state term: 7".to_owned(), format!("state leader: {leader}")];
-    let compared = compare(&Witness::of(&report, shown(1)), &|_| Witness::of(&report, shown(2)));
+    let compared = compare(&RunRecording::of(&report, shown(1)), &|_| RunRecording::of(&report, shown(2)));
     let text = compared.unwrap_err().to_string();
     for expected in
         ["no event differs, but the results of checks", "first   state leader: 1", "second  state leader: 2"]
@@ -215,10 +216,10 @@ fn tables_that_differ_are_a_difference_though_no_event_is() {
 #[test]
 fn events_that_only_one_run_kept_are_no_difference() {
     let setup = |world: &SimWorld| sleeps(world, || vec![1, 2, 3]);
-    let second = Witness::of(&check_determinism(&plan(1), &setup).unwrap(), Vec::new());
+    let second = RunRecording::of(&check_determinism(&plan(1), &setup).unwrap(), Vec::new());
     let event =
         TraceEvent { number: 0, time: SimTime::ZERO, node: None, task: None, what: Traced::TimerFired };
-    let first = Witness { hash: !second.hash, trace: vec![event], ..second.clone() };
+    let first = RunRecording { hash: !second.hash, trace: vec![event], ..second.clone() };
     let divergence = first.divergence_from(&second, "elsewhere");
     assert_eq!((divergence.first, divergence.second), (None, None));
 }
@@ -227,9 +228,11 @@ fn events_that_only_one_run_kept_are_no_difference() {
 fn a_child_process_run_is_compared_and_a_missing_one_is_an_error() {
     let setup = |world: &SimWorld| sleeps(world, || vec![1, 2, 3]);
     let report = check_determinism(&plan(1), &setup).unwrap();
-    let (same, other) =
-        (Witness::of(&report, Vec::new()), Witness { polls: 99, ..Witness::of(&report, Vec::new()) });
-    let run = |_| Witness::of(&report, Vec::new());
+    let (same, other) = (
+        RunRecording::of(&report, Vec::new()),
+        RunRecording { polls: 99, ..RunRecording::of(&report, Vec::new()) },
+    );
+    let run = |_| RunRecording::of(&report, Vec::new());
     assert_eq!(compare_with_process::<()>(&same, &run, &|_| Ok(same.clone())), Ok(None));
     let found = compare_with_process::<()>(&same, &run, &|_| Ok(other.clone())).unwrap().unwrap();
     assert!(found.note.contains("in a process of its own"), "{}", found.note);

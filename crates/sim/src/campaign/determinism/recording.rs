@@ -12,17 +12,17 @@ use crate::run::request::Outcome;
 
 impl Outcome {
     /// The data of this outcome that is compared with other runs.
-    pub(crate) fn witness(&self) -> Witness {
+    pub(crate) fn recording(&self) -> RunRecording {
         let checks =
             self.checks.results().into_iter().map(|(name, stats)| format!("check {name}: {stats:?}"));
         let states = self.states.iter().map(|(key, value)| format!("state {key}: {value}"));
-        Witness::of(&self.report, checks.chain(states).collect())
+        RunRecording::of(&self.report, checks.chain(states).collect())
     }
 }
 
 /// The data of a run that is compared, and the events that locate a difference.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Witness {
+pub(crate) struct RunRecording {
     pub(crate) seed: u64,
     pub(crate) hash: u64,
     pub(crate) events: u64,
@@ -42,7 +42,7 @@ pub(crate) struct Witness {
     pub(crate) payloads: Payloads,
 }
 
-impl Witness {
+impl RunRecording {
     pub(crate) fn of(report: &RunReport, tables: Vec<String>) -> Self {
         Self {
             seed: report.seed,
@@ -60,8 +60,8 @@ impl Witness {
     }
 
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        let all = |witness: &Self| {
-            let Self { seed, hash, events, polls, ended_at, .. } = *witness;
+        let all = |recording: &Self| {
+            let Self { seed, hash, events, polls, ended_at, .. } = *recording;
             (seed, hash, events, polls, ended_at)
         };
         all(self) == all(other)
@@ -124,7 +124,7 @@ fn differing_lines(first: &[String], second: &[String]) -> String {
     text
 }
 
-fn end_of(run: &Witness) -> String {
+fn end_of(run: &RunRecording) -> String {
     let how = run.failures.first().map_or("passed", String::as_str);
     format!("{how} at {} after {} events, hash {:016x}", run.ended_at, run.events, run.hash)
 }

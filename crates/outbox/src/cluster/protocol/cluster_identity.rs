@@ -13,7 +13,7 @@ pub(crate) type ClusterId = [u8; 16];
 
 /// A node's knowledge of its cluster. It only grows: from `Undecided` to any other, and from `Founded` to `Named`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Lineage {
+pub(crate) enum ClusterIdentity {
     /// A cluster that founders have started, and whose identity this node has not learned yet.
     #[default]
     Founded,
@@ -27,7 +27,7 @@ pub(crate) enum Lineage {
 
 /// The relation between the clusters of two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kinship {
+pub(crate) enum IdentityMatch {
     Same,
     Foreign,
     /// One of the nodes has no data.
@@ -36,37 +36,37 @@ pub(crate) enum Kinship {
     Unproven,
 }
 
-impl Lineage {
+impl ClusterIdentity {
     /// `is_empty` says that the node has no data.
     pub(crate) fn of(store: &Store, is_empty: bool) -> Self {
-        let stored = store.node_state(LINEAGE_SLOT).and_then(|bytes| decode(&bytes).ok());
+        let stored = store.node_state(IDENTITY_SLOT).and_then(|bytes| decode(&bytes).ok());
         stored.unwrap_or(if is_empty { Self::Undecided } else { Self::Founded })
     }
 
-    /// Makes `store` the first one of a new lineage.
+    /// Makes `store` the first one of a new cluster.
     pub(crate) fn begin(store: &Store) -> Result<(), Error> {
         Self::Restored(*store::random()?.as_bytes()).save(store)
     }
 
-    /// Stores the identity. The lineages without one follow from the node's data.
+    /// Stores the identity. Without one, the value follows from the node's data.
     pub(crate) fn save(self, store: &Store) -> Result<(), Error> {
-        if self.has_identity() { store.set_node_state(LINEAGE_SLOT, encode(&self)) } else { Ok(()) }
+        if self.has_identity() { store.set_node_state(IDENTITY_SLOT, encode(&self)) } else { Ok(()) }
     }
 
     pub(crate) fn has_identity(self) -> bool {
         matches!(self, Self::Restored(_) | Self::Named(_))
     }
 
-    pub(crate) fn kinship(self, peer: Self) -> Kinship {
+    pub(crate) fn compare(self, peer: Self) -> IdentityMatch {
         match (self, peer) {
-            (Self::Undecided, _) | (_, Self::Undecided) => Kinship::Open,
+            (Self::Undecided, _) | (_, Self::Undecided) => IdentityMatch::Open,
             (Self::Founded, Self::Founded | Self::Named(_)) | (Self::Named(_), Self::Founded) => {
-                Kinship::Unproven
+                IdentityMatch::Unproven
             }
-            _ if self == peer => Kinship::Same,
-            _ => Kinship::Foreign,
+            _ if self == peer => IdentityMatch::Same,
+            _ => IdentityMatch::Foreign,
         }
     }
 }
 
-const LINEAGE_SLOT: u16 = 5;
+const IDENTITY_SLOT: u16 = 5;
