@@ -17,7 +17,7 @@ use samestep_sim::Test;
 /// A published bug, and a workload that uses the crate as its documentation describes.
 struct Bug {
     name: &'static str,
-    /// The failure must contain one of these texts. Any other failure is an error of the workload.
+    /// A find contains one of these texts. The search prints any other failure, and goes on.
     symptoms: &'static [&'static str],
     define: fn(&mut Test),
 }

@@ -62,9 +62,12 @@ fn find(bug: &Bug, number: u64, seconds_max: f64) -> Search {
         search.runs += report.runs();
         search.seconds = usage::tree_cpu_seconds() - start;
         if let Some(failure) = report.failures().next().map(ToString::to_string) {
-            let is_expected = bug.symptoms.iter().any(|symptom| failure.contains(symptom));
-            assert!(is_expected, "{} failed in another way: {failure}", bug.name);
-            search.is_found = search.seconds <= seconds_max;
+            if bug.symptoms.iter().any(|symptom| failure.contains(symptom)) {
+                search.is_found = search.seconds <= seconds_max;
+            } else {
+                // One release can have several of the bugs.
+                eprintln!("{} failed in another way, in run {}: {failure}", bug.name, search.runs);
+            }
         }
         master_seed += 1;
     }
