@@ -13,7 +13,7 @@ pub(crate) fn failure_text(check: &FixCheck, run: &ExplainedRun, has_saved_cause
         false => "a failure with a different cause appeared",
     };
     let when = match check.recheck.runs {
-        0 => "in a short search".to_owned(),
+        0 => "in a new search".to_owned(),
         runs => format!("after {}", counted(runs, "similar run")),
     };
     format!("The saved run passes, but {event} {when}. The report above shows that run.\n")
@@ -37,8 +37,10 @@ pub(crate) fn pass_text(check: &FixCheck, replayer: &str, searcher: &str) -> Str
         None if check.searched > 0 => format!("{searcher} --time 30m"),
         None => searcher.to_owned(),
     };
-    lines.extend((check.searched > 0).then(|| format!("For a full search, run: {searcher}")));
-    lines.extend(doubt(recheck).map(|doubt| format!("{doubt} For a longer search, run:\n  {longer}")));
+    lines.extend(match doubt(recheck) {
+        Some(doubt) => Some(format!("{doubt} For a longer search, run:\n  {longer}")),
+        None => (check.searched > 0).then(|| format!("For a longer search, run: {searcher} --time 30m")),
+    });
     lines.join("\n") + "\n"
 }
 

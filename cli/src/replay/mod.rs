@@ -11,7 +11,7 @@ use samestep_compose::{Exec, Project};
 use samestep_sim::command::{ExplainedRun, FixSearch, Output, SAVED_FILE, read_text, replay};
 
 use crate::Result;
-use crate::args::{RESULTS, ReplayArgs};
+use crate::args::{DEFAULT_RUNS, RESULTS, ReplayArgs};
 use crate::files::{Files, read_json};
 use crate::recheck::{failure_text, pass_text};
 use crate::terminal::{files_text, log_printer, note, print, word};
@@ -62,6 +62,7 @@ pub(crate) fn repeat(
     [replayer, searcher]: [&str; 2],
 ) -> Result<Verdict> {
     let search = FixSearch {
+        search_runs: DEFAULT_RUNS.get(),
         similar_runs: args.runs.or(args.logs.then_some(0)),
         other_saved_failures: other_saved_failures(line, &output.directory),
         has_short_runs: project.has_short_runs(),

@@ -77,10 +77,10 @@ pub(crate) fn print_estimate(name: &str, runs: usize, time: Option<Duration>, pa
     note(&format!("{name}: the run without faults took {seconds:.1} s, so {forecast}, {jobs} at a time"));
     note(match obstacle {
         Some(Obstacle::IgnoredLength) => {
-            "  all runs are full. If the clients worked for $SAMESTEP_FAULT_SECONDS, most could be short"
+            "  each run has the full duration. If the clients worked for $SAMESTEP_FAULT_SECONDS, most could be short"
         }
         Some(Obstacle::NeedsMoreTime) => {
-            "  all runs are full, because the clients fail or hardly work if $SAMESTEP_FAULT_SECONDS is small"
+            "  each run has the full duration, because the clients fail or do too little in a shorter one"
         }
         None => return,
     });

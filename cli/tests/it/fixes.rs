@@ -1,4 +1,4 @@
-//! The short search with which a replay checks a fix.
+//! The search with which a replay checks a fix.
 
 use std::fs;
 
@@ -16,14 +16,27 @@ fn a_fix_for_one_kind_of_fault_fails_and_changes_no_saved_file() {
     let before = saved();
     // Only the strategy `child-kill` leaves the lock now, and no similar run has that.
     project.script("db", "test ! -e /lock || mkdir /lock; sleep 1000 || mkdir /lock; sync; exit 1");
-    let text = project.expect("replay sim-failures/1", 1, "the saved cause came back in a short search");
+    let text = project.expect("replay sim-failures/1", 1, "the saved cause came back in a new search");
     assert!(text.contains("each fault is needed") && text.lines().count() <= 20, "{text}");
     project.expect("replay sim-failures/replay-1 --runs 0", 1, "this failure has the saved cause");
     for options in ["--runs 0", "--logs", "--strace db"] {
         project.expect(&format!("replay sim-failures/1 {options}"), 0, "passes");
     }
-    project.expect("replay sim-failures/1 --runs 1", 1, "in a short search");
+    project.expect("replay sim-failures/1 --runs 1", 1, "in a new search");
     assert_eq!(saved(), before);
+}
+
+#[test]
+fn a_fix_that_a_default_search_rejects_late_fails() {
+    let [project, judge] = [require!(servers(&["db"])), require!(servers(&["db"]))];
+    project.expect("test --fail-fast", 1, "File exists");
+    // Few runs start the server five times.
+    let fix = "echo >>/starts; sync; test $(wc -l </starts) -lt 5; exec sleep infinity";
+    project.script("db", fix);
+    judge.script("db", fix);
+    judge.expect("test --runs 16", 0, "PASSED");
+    judge.expect("test --fail-fast --shrink 0", 1, "db exited with code 1");
+    project.expect("replay sim-failures/1", 1, "in a new search");
 }
 
 #[test]
@@ -33,7 +46,11 @@ fn a_pass_says_what_it_tried() {
     assert!(!text.contains("longest outage"), "{text}");
     project.script("db", IDLE);
     let replayed = project.expect("replay sim-failures/1 --runs 20", 0, "in 20 similar runs");
-    for part in ["acted: crash, power_cut, restart, ", "For a full search, run: samestep test -f "] {
+    for part in [
+        "a search of 64 runs",
+        "acted: crash, power_cut, restart, ",
+        "For a longer search, run: samestep test -f ",
+    ] {
         assert!(replayed.contains(part) && replayed.lines().count() <= 7, "{replayed}");
     }
     let searched = project.expect(

@@ -32,7 +32,7 @@ fn all_runs_are_full_if_a_short_one_would_test_something_else() {
     let needs_time = "sleep $SAMESTEP_FAULT_SECONDS; test $SAMESTEP_FAULT_SECONDS -gt 20";
     for (client, settings, text) in [
         ("sleep 30", "", "If the clients worked for $SAMESTEP_FAULT_SECONDS"),
-        (needs_time, "", "the clients fail or hardly work"),
+        (needs_time, "", "the clients fail or do too little"),
         (FOLLOWS, "short_runs: false", "PASSED"),
     ] {
         let project = require!(project(IDLE, client, settings));

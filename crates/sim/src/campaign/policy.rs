@@ -26,8 +26,6 @@ pub(crate) struct SearchPolicy {
     pub(crate) prints_own_rechecks: bool,
     /// Whether reports name a run by its number instead of its seed.
     pub(crate) numbers_runs: bool,
-    /// Whether the search ends after one round, in which each row of the table has a few runs.
-    pub(crate) is_one_round: bool,
     /// Whether a search with branch points repeats fewer runs. Each repetition costs as much as several of its runs.
     pub(crate) thins_checks: bool,
     /// Whether no run is made to measure the rate of a failure.

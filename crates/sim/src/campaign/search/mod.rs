@@ -326,14 +326,6 @@ impl Campaign<'_> {
 
     /// At most `count` runs that follow the first `made` ones.
     fn generation(&mut self, made: usize, count: usize) -> Vec<Replay> {
-        if self.plan.policy.is_one_round {
-            // A survey costs as much as ten runs with outages. It comes only if a longer search would have had one by now.
-            if made >= self.first_generation() {
-                self.schedule.corpora.sites.survey(self.scenario, 1);
-            }
-            let plan = self.plan;
-            return self.schedule.round(made, |number| plan.seed(number));
-        }
         let size = if made == 0 {
             self.first_generation()
         } else {

@@ -156,23 +156,6 @@ impl Schedule {
         generation
     }
 
-    /// The runs that the rows still lack for one round, after `made` earlier ones. The first run of each row comes first.
-    pub(super) fn round(&mut self, made: usize, seed: impl Fn(usize) -> u64) -> Vec<Replay> {
-        self.facts.has_sites = self.corpora.sites.has_sites();
-        let mut turns = Vec::new();
-        for (index, row) in ROWS.iter().enumerate().filter(|(_, row)| self.weight(row) > 0) {
-            turns.extend((self.counters[index].runs..(row.round)(&self.facts)).map(|turn| (turn, index)));
-        }
-        turns.sort_unstable();
-        let mut runs = Vec::new();
-        for (turn, index) in turns {
-            let replay = self.run_of(&ROWS[index], turn, seed(made + runs.len()));
-            self.counters[index].runs += usize::from(replay.is_some());
-            runs.extend(replay);
-        }
-        runs
-    }
-
     fn next(&mut self, seed: u64) -> Replay {
         loop {
             let index = self.lowest();

@@ -19,8 +19,6 @@ pub(super) struct Row {
     pub(super) seeds: [u32; 2],
     /// Multiplies those shares.
     pub(super) factor: fn(&Facts) -> usize,
-    /// The number of its runs in a search of one round, which checks a fix.
-    pub(super) round: fn(&Facts) -> usize,
     /// Its runs have these in turn, if the search has short runs.
     pub(super) lengths: &'static [Length],
     /// Completes its next run. Returns `None` if it has no more for now.
@@ -44,14 +42,12 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         strategy: Some(Strategy::DiskFailure),
         aimed: [24, 24],
-        round: |_| 4,
         lengths: &[Middle, Brief, Brief, Full],
         ..ROW
     },
     Row {
         applies: |facts| !facts.admits(Strategy::Bursts),
         aimed: [24, 24],
-        round: |_| 4,
         lengths: &[Full, Brief, Middle, Brief],
         ..ROW
     },
@@ -60,7 +56,6 @@ pub(super) const ROWS: &[Row] = &[
         strategy: Some(Strategy::PowerCut),
         applies: |facts| facts.has_short_runs && facts.seen.has_disk_changes,
         aimed: [8, 3],
-        round: |_| 2,
         lengths: &[Brief],
         ..ROW
     },
@@ -71,7 +66,6 @@ pub(super) const ROWS: &[Row] = &[
         applies: |facts| facts.seen.has_connections,
         aimed: [10, 12],
         seeds: [3, 2],
-        round: |_| 2,
         lengths: &[Middle, Brief, Brief, Brief],
         ..ROW
     },
@@ -88,8 +82,6 @@ pub(super) const ROWS: &[Row] = &[
         aimed: [8, 6],
         // A default search completes the first round of up to three clusters.
         factor: |facts| 1 + facts.parts.clusters.len().min(3),
-        // A kill, a partition and a pause of each cluster. Many fixes only move a timeout, or limit their retries.
-        round: |facts| 3 * facts.parts.clusters.len().min(6),
         next: |_, facts, draft| {
             draft.walk(facts, facts.clusters(true), facts.clusters(false))?;
             draft.cuts_recovery = draft.turn % 4 == 3;
@@ -167,7 +159,6 @@ pub(super) const ROWS: &[Row] = &[
         strategy: Some(Strategy::Orders),
         applies: |facts| facts.has_sites,
         aimed: [96, 96],
-        round: |_| 4,
         seeds: [6, 5],
         lengths: &[Middle, Brief, Brief, Middle, Full],
         next: |corpora, facts, draft| {
@@ -180,7 +171,6 @@ pub(super) const ROWS: &[Row] = &[
         strategy: Some(Strategy::Delays),
         applies: |facts| facts.has_sites,
         aimed: [84, 84],
-        round: |_| 4,
         seeds: [6, 5],
         lengths: &[Middle, Brief, Brief, Middle, Full],
         next: |corpora, facts, draft| {
@@ -228,7 +218,6 @@ const ROW: Row = Row {
     aimed: [0; 2],
     seeds: [0; 2],
     factor: |_| 1,
-    round: |_| 1,
     lengths: &[Full],
     next: |_, _, _| Some(()),
 };

@@ -441,7 +441,6 @@ const POLICY: SearchPolicy = SearchPolicy {
     keeps_saved_lines: true,
     prints_own_rechecks: true,
     numbers_runs: true,
-    is_one_round: false,
     thins_checks: false,
     skips_rates: false,
 };

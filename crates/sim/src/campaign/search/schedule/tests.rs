@@ -113,26 +113,3 @@ fn a_default_search_gives_each_leader_each_outage_at_full_length() {
         }
     }
 }
-
-#[test]
-fn a_round_begins_as_a_search_does_and_gives_each_cluster_three_outages() {
-    for clusters in SYSTEMS {
-        let (mut schedule, search) = (schedule(clusters, 0), search(clusters, 0));
-        let round = schedule.round(0, |number| number as u64);
-        let strategies = counts(&search[..32]);
-        assert!(counts(&round).keys().eq(strategies.keys()));
-        assert_eq!(round[..strategies.len()], search[..strategies.len()]);
-        for cluster in clusters {
-            let own = round
-                .iter()
-                .map(assignment)
-                .filter(|it| it.strategy == Strategy::Victim && it.target.0 == cluster[0]);
-            let ways: Vec<_> = own.filter_map(|it| PlannedOutage::of_variant(it.variant)?.way).collect();
-            assert_eq!(ways, [Way::Kill, Way::Partition, Way::Pause]);
-        }
-        assert_eq!(schedule.round(round.len(), |_| 0), []);
-        schedule.facts.has_leader = true;
-        let later = schedule.round(round.len(), |_| 0);
-        assert!(counts(&later).into_keys().eq((clusters[0].len() > 2).then_some("aimed-chain")));
-    }
-}
