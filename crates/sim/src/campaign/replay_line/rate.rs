@@ -6,15 +6,19 @@
 )]
 pub struct Rate {
     /// Number of runs that failed with the saved cause.
-    pub failed: u8,
+    pub failed: u16,
     /// Number of all runs.
-    pub runs: u8,
+    pub runs: u16,
 }
 
 impl Rate {
+    /// The length of the longest measurement.
+    pub(crate) const RUNS_MAX: u16 = 512;
+
     /// The number of runs in which an unchanged bug appears with a probability of 95 %. `None` if no run has failed.
     pub(crate) fn runs_needed(self) -> Option<usize> {
-        let chance = (1..=self.runs).contains(&self.failed).then(|| self.lower_bound())?;
+        let is_usable = (1..=self.runs).contains(&self.failed) && self.runs <= Self::RUNS_MAX;
+        let chance = is_usable.then(|| self.lower_bound())?;
         std::iter::successors(Some(1.0), |miss| Some(miss * (1.0 - chance))).position(|miss| miss <= RISK)
     }
 
@@ -69,7 +73,7 @@ mod tests {
     /// Users can edit a regression file.
     #[test]
     fn a_rate_without_failures_or_with_too_many_confirms_nothing() {
-        for (failed, runs) in [(0, 0), (0, 8), (9, 8)] {
+        for (failed, runs) in [(0, 0), (0, 8), (9, 8), (60_000, 60_000)] {
             assert_eq!(Rate { failed, runs }.runs_needed(), None);
         }
     }
