@@ -120,9 +120,8 @@ impl SiteCorpus {
 
     /// Makes a survey each time that the number of runs has doubled.
     pub(super) fn survey(&mut self, scenario: &dyn Scenario, runs: usize) {
-        let Some(sample) = self.sample.take_if(|_| runs >= self.next_survey && !self.is_noticed) else {
-            return;
-        };
+        let is_due = self.is_survey_due(runs);
+        let Some(sample) = self.sample.take_if(|_| is_due) else { return };
         let report = scenario.run(&Request { is_survey: true, ..sample.request }).report;
         self.is_noticed = report.hash != sample.hash;
         self.add_counts(&report.code_sites);
@@ -191,6 +190,10 @@ impl SiteCorpus {
 
     fn servers(&self) -> u64 {
         self.sites.values().fold(0, |all, site| all | site.servers)
+    }
+
+    pub(super) const fn is_survey_due(&self, runs: usize) -> bool {
+        runs >= self.next_survey && !self.is_noticed
     }
 
     pub(super) const fn is_surveyed(&self) -> bool {

@@ -6,6 +6,8 @@
 //! - A *hold* stops each thread that reaches a site. The sites take turns.
 //! - A *shuffle* stalls at many sites, with lengths that differ widely, so that they act as random priorities.
 
+use std::collections::BTreeSet;
+
 use super::{Site, SiteCorpus};
 use crate::campaign::search::branches::index;
 use crate::random::choice::{Tape, code_key};
@@ -40,11 +42,41 @@ impl SiteCorpus {
         length: u64,
         limit: u64,
     ) -> Option<Tape> {
+        let sites = self.closest(center, count);
+        self.entries(Stalls { sites, one_in: 1, length, spread: Spread::None }, limit)
+    }
+
+    /// A hold at the sites that may be the `saved` ones, with the longest stalls that `limit` allows. A rebuild moves most
+    /// sites by the same distance, so this draws from the distances that fit best.
+    pub(in crate::campaign::search) fn hold_near_each(&mut self, saved: &[u32], limit: u64) -> Option<Tape> {
+        let first = *saved.first()?;
+        let moved_to = |(anchor, _): (u32, u64)| {
+            let wanted = saved.iter().map(|site| site.wrapping_add(anchor).wrapping_sub(first));
+            let found: Vec<_> = wanted.filter_map(|site| Some((site, self.nearest(site)?))).collect();
+            let misfit: u64 = found.iter().map(|(site, (number, _))| u64::from(number.abs_diff(*site))).sum();
+            (misfit, found.into_iter().map(|(_, site)| site).collect::<BTreeSet<_>>())
+        };
+        let mut layouts: Vec<_> = self.closest(first, ANCHORS).into_iter().map(moved_to).collect();
+        layouts.sort_by_key(|(misfit, _)| *misfit);
+        let (_, sites) = layouts.get(index(&mut self.random, layouts.len().clamp(1, LAYOUTS)))?;
+        let sites = sites.iter().copied().collect();
+        self.entries(Stalls { sites, one_in: 1, length: limit, spread: Spread::None }, limit)
+    }
+
+    /// The number and the hits of the site that is closest to `center`.
+    fn nearest(&self, center: u32) -> Option<(u32, u64)> {
+        let is_usable = |(_, site): &(&u32, &Site)| !site.is_blocking;
+        let sides = [self.sites.range(..center).rfind(is_usable), self.sites.range(center..).find(is_usable)];
+        sides.into_iter().flatten().map(|(at, it)| (*at, it.hits)).min_by_key(|(at, _)| at.abs_diff(center))
+    }
+
+    /// The numbers and the hits of the `count` sites that are closest to `center`.
+    fn closest(&self, center: u32, count: usize) -> Vec<(u32, u64)> {
         let mut sites: Vec<_> =
             self.sites.iter().filter(|(_, it)| !it.is_blocking).map(|(at, it)| (*at, it.hits)).collect();
         sites.sort_by_key(|(number, _)| number.abs_diff(center));
         sites.truncate(count);
-        self.entries(Stalls { sites, one_in: 1, length, spread: Spread::None }, limit)
+        sites
     }
 
     fn hold(&mut self, turn: usize) -> Option<Stalls> {
@@ -133,6 +165,9 @@ const LARGE_HELD_MIN: usize = 4;
 const HOT_HITS: u64 = 16;
 /// A smaller program has a hold at each of its sites within this many holds.
 const HOLDS_PER_ROUND: usize = 12;
+/// This many sites can stand for the first saved one, and holds try the best few.
+const ANCHORS: usize = 16;
+const LAYOUTS: usize = 3;
 const SHUFFLE_LENGTH: u64 = 4_000;
 const LENGTH_MIN: u64 = 20;
 /// Sites per run. Each makes the replay line longer.
@@ -150,8 +185,19 @@ const PARTS: u64 = 256;
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::{CYCLE, DELAY_SPREAD, HOLDS_PER_ROUND, SiteCorpus, code_key, key};
+    use super::{CYCLE, DELAY_SPREAD, HOLDS_PER_ROUND, PARTS, SiteCorpus, VARIANT, code_key, key};
     use crate::world::nodes::code_sites::SitesSeen;
+
+    #[test]
+    fn holds_near_two_saved_sites_meet_both_after_a_rebuild_and_are_long() {
+        let mut corpus = SiteCorpus::new(0);
+        // The sites 100 and 300 have moved by 16 bytes, so other sites are now closer to those numbers.
+        let hits = [89, 93, 104, 116, 126, 288, 298, 306, 316, 343].map(|number| (number, 4)).into();
+        corpus.add_counts(&SitesSeen { hits, ..SitesSeen::default() });
+        let mut runs = (0..16).filter_map(|_| corpus.hold_near_each(&[100, 300], 1_000_000));
+        let both = runs.find(|tape| [116, 316].iter().all(|site| tape.contains_key(&code_key(*site))));
+        assert!(both.unwrap()[&key(VARIANT)] / PARTS > 100_000);
+    }
 
     #[test]
     fn the_first_round_of_holds_stops_every_thread_at_each_site() {

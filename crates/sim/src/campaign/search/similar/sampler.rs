@@ -8,7 +8,7 @@ use samestep_provider_traits::simulator::CodeSite;
 use super::beginning::{Beginning, Beginnings, Purpose};
 use super::kind::Kind;
 use super::ledger::{Entry, Ledger};
-use super::{ROUND, Similar};
+use super::{ROUND, RUNS_MIN, Similar};
 use crate::campaign::parallel::run_in_order;
 use crate::campaign::replay_line::Replay;
 use crate::campaign::search::code_sites::{DelayAim, SiteCorpus};
@@ -88,8 +88,7 @@ impl<'a> Sampler<'a> {
     /// A change can move the race before the branch point. If only an earlier beginning still reaches a site of the saved
     /// stalls, the runs begin there.
     pub(super) fn follow_saved_sites(&mut self) {
-        let stalls = self.similar.saved.tape.iter().flat_map(|tape| tape.range(code_key(0)..));
-        let saved: Vec<u32> = stalls.map(|(key, _)| key.place).collect();
+        let saved = self.similar.saved_sites();
         if self.budget == 0 || saved.is_empty() || self.beginnings.main_point().is_none() {
             return;
         }
@@ -201,14 +200,20 @@ impl<'a> Sampler<'a> {
         let Similar { saved, kinds, .. } = self.similar;
         let (outline, tape) = Outline::split(saved.tape.clone());
         if let Some(kind) = self.similar.kind_of_delay_probes() {
+            let has_orders = kind.assignment.is_some_and(|it| it.strategy == Strategy::Orders);
+            if has_orders && self.probes >= RUNS_MIN {
+                // A rare race needs several stalls at once. If a sleep hides it, they must outlast that sleep.
+                let (centers, limit) = (self.similar.saved_sites(), self.similar.delay_max);
+                let sites = self.sites().hold_near_each(&centers, limit)?;
+                return Some(self.new_run(kind, sites));
+            }
             let aim = DelayAim { at_calls: true, ..self.delay_aim(self.probes) };
             let length = if self.probes < PROBES_OF_SAVED_LENGTH && aim.near.is_some() {
                 aim.length
             } else {
                 Some(aim.total >> (2 * (self.probes % 3)))
             };
-            let is_hold =
-                kind.assignment.is_some_and(|it| it.strategy == Strategy::Orders) && self.probes % 4 < 2;
+            let is_hold = has_orders && self.probes % 4 < 2;
             let count = 1 + self.probes % 4 + self.probes / 4;
             let sites = match aim.near.zip(length).filter(|_| is_hold) {
                 Some((center, length)) => self.sites().hold_near(center, count, length, aim.total),
@@ -248,6 +253,8 @@ impl<'a> Sampler<'a> {
     fn sites(&mut self) -> &mut SiteCorpus {
         let Similar { scenario, saved, kinds, .. } = self.similar;
         let (outline, has_points) = (self.beginning.outline, saved.outline().point.is_some());
+        let without_stalls =
+            |seed| Replay { seed, tape: kinds[kinds.len() - 1].tape(outline, Tape::new()), ..*saved };
         let sites = self.sites.entry(outline.point).or_insert_with(|| {
             let mut plain = saved.clone();
             plain.tape.iter_mut().for_each(|tape| tape.retain(|key, _| *key < code_key(0)));
@@ -256,12 +263,7 @@ impl<'a> Sampler<'a> {
             }
             let mut sites = SiteCorpus::new(saved.seed);
             // A survey needs a run that passes, and a race can fail without stalls.
-            let others = (0..SURVEY_SEEDS).map(|seed| Replay {
-                seed,
-                tape: kinds[kinds.len() - 1].tape(outline, Tape::new()),
-                ..*saved
-            });
-            for run in [plain].into_iter().chain(others) {
+            for run in [plain].into_iter().chain((0..SURVEY_SEEDS).map(without_stalls)) {
                 let report = scenario.run(&run.request()).report;
                 sites.learn(&run, &report);
                 if report.failures.is_empty() && report.code_sites.boots > 0 {
@@ -271,6 +273,11 @@ impl<'a> Sampler<'a> {
             sites
         });
         if !(has_points && sites.is_surveyed()) {
+            // One order of threads can miss the code of a rare race, such as a worker's wait for a job.
+            if self.probes_max > RUNS_MIN && sites.is_surveyed() && sites.is_survey_due(self.drawn) {
+                let run = without_stalls(self.drawn as u64);
+                sites.learn(&run, &scenario.run(&run.request()).report);
+            }
             sites.survey(*scenario, self.drawn.max(ROUND));
         }
         sites
