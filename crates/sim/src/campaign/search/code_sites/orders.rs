@@ -165,7 +165,7 @@ const LARGE_HELD_MIN: usize = 4;
 const HOT_HITS: u64 = 16;
 /// A smaller program has a hold at each of its sites within this many holds.
 const HOLDS_PER_ROUND: usize = 12;
-/// This many sites can stand for the first saved one, and holds try the best few.
+/// The candidates for the first saved site, and the number of the best ones that holds try.
 const ANCHORS: usize = 16;
 const LAYOUTS: usize = 3;
 const SHUFFLE_LENGTH: u64 = 4_000;
