@@ -204,6 +204,24 @@ pub fn knob<T: KnobValue>(site: &'static Site, default: T, range: Range<T>) -> T
     })
 }
 
+/// Implements [`Providers::setting`](samestep_provider_traits::Providers::setting).
+pub(crate) fn setting(name: &str, range: Range<u64>) -> Option<u64> {
+    current::with(|checks| {
+        if let Some(value) = checks.settings.get(name) {
+            return *value;
+        }
+        // The sites of the macros have the low numbers.
+        let site = (xxhash_rust::xxh3::xxh3_64(name.as_bytes()) >> 33) as u32 | 1 << 31;
+        let chance = checks.buggify.chances.filter(|_| !range.is_empty())?.activation;
+        let value = checks.buggify.decide(|choices| {
+            let is_active = choices.happens(ChoiceFamily::Buggify, site, chance);
+            is_active.then(|| choices.within(ChoiceFamily::Buggify, site, range.clone()))
+        });
+        checks.settings.insert(name.to_owned(), value);
+        value
+    })
+}
+
 fn is_active(checks: &mut Checks, site: &'static Site, chances: Chances) -> bool {
     if let Some(is_active) = checks.tally(site).active {
         return is_active;

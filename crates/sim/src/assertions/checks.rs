@@ -51,6 +51,8 @@ pub(crate) struct Checks {
     failures: Vec<CheckFailure>,
     failure_count: u64,
     pub(crate) buggify: Buggify,
+    /// The settings that libraries have asked for in this run, each with its drawn value if it has one.
+    pub(crate) settings: BTreeMap<String, Option<u64>>,
 }
 
 impl Checks {
@@ -113,6 +115,7 @@ impl Checks {
     /// Sets `buggify`, and forgets which of its sites are active.
     pub(crate) fn reset_buggify(&mut self, buggify: Buggify) {
         self.buggify = buggify;
+        self.settings.clear();
         for tally in &mut self.tallies {
             (tally.active, tally.knob) = (None, None);
         }

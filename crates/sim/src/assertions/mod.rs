@@ -32,7 +32,7 @@ pub use site::{Site, SiteKind, sites};
 pub use state::StateRegistry;
 pub use tally::AssertionStats;
 
-pub(crate) use buggify::{Buggify, disable_buggify, listing as buggify_listing};
+pub(crate) use buggify::{Buggify, disable_buggify, listing as buggify_listing, setting};
 pub(crate) use checks::Checks;
 pub(crate) use contracts::{all_sometimes_reached, violations as contract_violations};
 pub(crate) use current::{Scope, publish as publish_checks};

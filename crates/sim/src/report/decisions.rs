@@ -19,6 +19,9 @@ pub(super) fn decisions(outcome: &Outcome) -> Vec<String> {
     for site in buggify_listing(&outcome.checks).iter().filter(|site| site.fired > 0) {
         sentences.push(format!("buggify {} fires in {} of {} calls", site.site, site.fired, site.calls));
     }
+    for (name, value) in &outcome.checks.settings {
+        sentences.extend(value.map(|value| format!("the setting {name:?} is {value}")));
+    }
     for freedom in Freedom::ALL {
         if tape.keys().any(|key| key.family == ChoiceFamily::Setup && key.place == freedom.site()) {
             sentences.push(freedom.text().to_owned());

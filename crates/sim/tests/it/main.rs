@@ -27,6 +27,7 @@ mod seed;
 mod seeds;
 mod sequences;
 mod setters;
+mod settings;
 mod storage_contract;
 mod supervision;
 mod timeline;
