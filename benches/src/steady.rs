@@ -159,4 +159,4 @@ fn print(row: &Row, [peer, baseline, threads, tasks]: &[Vec<Sample>; 4]) {
 }
 
 const ROWS: &str =
-    "256x1,256x64,4096x64,65536x1,1048576x1,4096x16+follower,256x64+threads,4096x1+growing,1048576x1+growing";
+    "256x1,256x64,100x200,4096x64,65536x1,1048576x1,4096x16+follower,256x64+threads,4096x1+growing,1048576x1+growing";

@@ -133,12 +133,14 @@ impl Server {
         let mut server = Self {
             outbox: Outbox::new(),
             relay: Relay::new(Term::new(1), RelayOptions::default())?,
-            last_index: 1,
+            last_index: 0,
             client: ClientId::new("teller")?,
             deliveries: 0,
         };
-        server.outbox.apply_entry(Index::new(1), &Outbox::upgrade_record())??;
-        server.append(&Change::StartEpoch { term: Term::new(1), node: NodeId::new(1) })?;
+        for entry in server.relay.start_epoch(&server.outbox, NodeId::new(1)) {
+            server.last_index += 1;
+            server.outbox.apply_entry(Index::new(server.last_index), &entry)??;
+        }
         let token = Token::new([7; 16]);
         server.append(&Change::Subscribe {
             client: b"teller",

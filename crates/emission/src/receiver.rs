@@ -170,6 +170,25 @@ impl Receiver {
     }
 
     /// Decides what to do with a delivery. [`Self::position`] stays the same until [`Self::confirm`].
+    ///
+    /// ```
+    /// # use samestep_emission::*;
+    /// # let (mut outbox, mut relay) = (Outbox::new(), Relay::new(Term::new(1), RelayOptions::default())?);
+    /// # for (index, entry) in (1..).zip(relay.start_epoch(&outbox, NodeId::new(1))) { outbox.apply_entry(Index::new(index), &entry)??; }
+    /// # let (fingerprint, token, stall) = (Fingerprint::new(7), Token::new([1; 16]), OverflowPolicy::Suspend);
+    /// # outbox.try_apply(Index::new(3), &Change::Subscribe { client: b"ada", fingerprint, token, stall })?;
+    /// # outbox.try_apply(Index::new(4), &Change::Emit { target: Target::Topic(fingerprint), origin: None, payload: b"42" })?;
+    /// # let (client, id, now) = (ClientId::new("ada")?, SubscriptionId::new(1), Tick::new(0));
+    /// # let stored = ResumeToken::new(id, fingerprint, Position::START);
+    /// # let (answer, token) = relay.handle_resume(&outbox, &client, stored, Leadership::Confirmed, now)?;
+    /// # let Some(Output::DeliverWithToken { delivery, token: next }) = relay.poll(&mut outbox, now) else { panic!() };
+    /// let mut receiver = Receiver::resume(client, stored);
+    /// assert_eq!(receiver.handle_resumed(answer, token), Resumption::Continue);
+    /// assert_eq!(receiver.handle_delivery(&delivery), Verdict::Process);
+    /// receiver.confirm_with_token(&delivery, next); // once its effects are stored
+    /// assert_ne!(receiver.handle_delivery(&delivery), Verdict::Process);
+    /// # Ok::<_, Box<dyn std::error::Error>>(())
+    /// ```
     pub fn handle_delivery(&mut self, delivery: &Delivery<'_>) -> Verdict {
         if delivery.subscription != self.subscription {
             return Verdict::Foreign;

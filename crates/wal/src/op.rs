@@ -26,7 +26,7 @@ pub enum Op {
     /// Make created and removed names in the log's directory durable.
     SyncDir,
     /// Create `LOCK` if it is missing, and lock it. If another handle holds the lock, do not wait, but fail with
-    /// [`io::ErrorKind::WouldBlock`].
+    /// [`io::ErrorKind::WouldBlock`]. Otherwise, wait until no operation of a former holder can take effect any more.
     Lock,
     /// Fill `names` with the names in the log's directory, in any order.
     List {
@@ -69,8 +69,8 @@ pub enum Op {
         file: FileName,
         /// Number of zeros.
         len: u64,
-        /// Whether a sparse file is enough. If not, write real zeros: later writes then change no metadata of the file,
-        /// so each sync is faster.
+        /// Whether it is enough to extend the file, and to reserve its space if the disk can. If not, write real zeros:
+        /// later writes then change no metadata of the file, so each sync is faster.
         may_be_hole: bool,
     },
     /// Make all completed writes to the file, and its length, durable.
@@ -107,9 +107,10 @@ pub enum Op {
     #[doc(hidden)]
     Allocate { file: FileName, len: u64 },
     /// Rename the pruned segment to [`FileName::Free`]. The outcome is its length. Fail, under either name, if the file
-    /// must not be overwritten: it has a reader, a mapping or another link. Fail with `StorageFull` if space is scarce.
+    /// must not be overwritten: it is open elsewhere, or has another link. [`Op::Open`] of a free file checks that again.
+    /// Fail with `StorageFull` if space is too scarce to keep this file beside `kept` others.
     #[doc(hidden)]
-    Recycle { id: SegmentId },
+    Recycle { id: SegmentId, kept: u64 },
     /// Rename an open file, which stays open. That is durable after the next [`Op::SyncDir`].
     #[doc(hidden)]
     Rename { from: FileName, to: FileName },
@@ -121,7 +122,7 @@ impl Op {
         match self {
             Self::CreateDir | Self::SyncParent | Self::SyncDir | Self::List { .. } => None,
             Self::Lock => Some(FileName::Lock),
-            Self::Recycle { id } => Some(FileName::Segment(*id)),
+            Self::Recycle { id, .. } => Some(FileName::Segment(*id)),
             Self::Open { file }
             | Self::WriteBlocks { file, .. }
             | Self::FillZeros { file, .. }
@@ -178,6 +179,8 @@ pub enum FileName {
     /// `free-<20 digits>`: the file of this pruned segment, which a later segment will overwrite. A close and an open
     /// remove it.
     Free(SegmentId),
+    /// `wal.reserve`: space that the log gives up if an open or a prune finds the disk full. Its content is never read.
+    Reserve,
 }
 
 impl FileName {
@@ -188,6 +191,7 @@ impl FileName {
         match name {
             "LOCK" => return Some(Self::Lock),
             "wal.meta" => return Some(Self::Meta),
+            "wal.reserve" => return Some(Self::Reserve),
             _ => {}
         }
         let (prefix, rest) = name.split_once('-')?;
@@ -210,6 +214,7 @@ impl fmt::Display for FileName {
         match self {
             Self::Lock => f.write_str("LOCK"),
             Self::Meta => f.write_str("wal.meta"),
+            Self::Reserve => f.write_str("wal.reserve"),
             Self::Segment(id) => write!(f, "seg-{:020}.wal", id.get()),
             Self::Sidecar(id) => write!(f, "seg-{:020}.wal.idx", id.get()),
             Self::Free(id) => write!(f, "free-{:020}", id.get()),
@@ -295,6 +300,7 @@ mod tests {
         for file in [
             FileName::Lock,
             FileName::Meta,
+            FileName::Reserve,
             FileName::Segment(SegmentId::new(12)),
             FileName::Free(SegmentId::new(3)),
         ] {

@@ -42,6 +42,9 @@ pub struct Options {
     /// The size of a segment file, in bytes. Default: 64 MiB. Range: 8 KiB to 4 GiB, a multiple of 8. A record or batch
     /// that does not fit gets a larger segment for itself. Segments are also larger if copies of the state records
     /// would fill more than half of them.
+    ///
+    /// The first segment of a log has at most 1 MiB. After each one that was at least half full, the size grows fourfold,
+    /// up to this value.
     pub segment_bytes: u64,
     /// Starts a new segment after this number of appends, even if the current one has free space. Meant for tests. A
     /// state record or snapshot mark counts as one append, and a batch as one per entry. Default: `None`, which starts
@@ -315,9 +318,9 @@ impl fmt::Debug for SlowSync {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TailModel {
-    /// Drops all bytes after the last valid record, with one exception: if a single flipped bit made the last record
-    /// invalid, opening fails. A torn write hardly ever looks like that, so the record was probably durable and
-    /// corrupted later.
+    /// Drops all bytes after the last valid record, unless no torn write explains them: a single bit has flipped, or
+    /// the defect is in a sector of 512 bytes that was provably written. Opening then fails, because the record was
+    /// probably durable and corrupted later. [The tail rule](crate::guide::format#the-tail-rule) has the limits.
     Sector,
     /// Drops all bytes after the last valid record. If they are a durable record that was corrupted later, that record
     /// is lost without an error, unless a later record or `wal.meta` proves that it was durable.

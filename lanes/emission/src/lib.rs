@@ -42,6 +42,7 @@ pub const LANES: &[&dyn Lane] = &[
     &sevendb::V1_RECONNECT_STALE,
     &sevendb::V1_SINGLE_NODE,
     &snapshot::SNAPSHOT_INSTALL,
+    &workload::OLD_RULES,
     &workload::RANDOM_WORKLOADS,
 ];
 

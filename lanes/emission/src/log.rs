@@ -62,6 +62,10 @@ impl Log {
     pub(super) fn try_append(&mut self, change: &Change<'_>) -> Result<Result<Applied, Rejected>, LaneError> {
         let mut entry = Vec::new();
         change.encode(&mut entry)?;
+        self.append_entry(entry)
+    }
+
+    fn append_entry(&mut self, entry: Vec<u8>) -> Result<Result<Applied, Rejected>, LaneError> {
         let index = match &mut self.directory {
             Some((_, wal)) => wal.append(&entry)?,
             None => Index::new(self.entries.len() as u64 + 1),
@@ -79,8 +83,11 @@ impl Log {
     }
 
     pub(super) fn start_epoch(&mut self, term: u64) -> Result<(), LaneError> {
-        self.append(&Change::StartEpoch { term: Term::new(term), node: NodeId::new(1) })?;
-        Ok(())
+        let relay = Relay::new(Term::new(term), RelayOptions::default())?;
+        for entry in relay.start_epoch(&self.outbox, NodeId::new(1)) {
+            self.append_entry(entry)??;
+        }
+        super::expect("has the current rules", &self.outbox.is_upgraded(), &true)
     }
 
     pub(super) fn subscribe(

@@ -17,15 +17,28 @@ use super::rng::Rng;
 pub(crate) const RANDOM_WORKLOADS_FULL: Random = Random(Scenario {
     name: "emission/random-workloads-full",
     about: "40 random workloads on 3 replicas: all snapshots are equal, and every client gets exactly the events in the log",
-    run: |context, transcript| random_workloads(context, transcript, 40),
+    run: |context, transcript| random_workloads(context, transcript, 40, Rules::Current),
 });
 
 /// The first five of those workloads.
 pub(crate) const RANDOM_WORKLOADS: Random = Random(Scenario {
     name: "emission/random-workloads",
     about: "5 random workloads on 3 replicas: all snapshots are equal, and every client gets exactly the events in the log",
-    run: |context, transcript| random_workloads(context, transcript, 5),
+    run: |context, transcript| random_workloads(context, transcript, 5, Rules::Current),
 });
+
+/// The first two, on a log that version 0.1.0 has begun.
+pub(crate) const OLD_RULES: Random = Random(Scenario {
+    name: "emission/old-rules",
+    about: "2 random workloads on a log of 0.1.0: it keeps its rules through failovers, and all snapshots are equal",
+    run: |context, transcript| random_workloads(context, transcript, 2, Rules::Old),
+});
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rules {
+    Old,
+    Current,
+}
 
 const STEPS: u64 = 400;
 
@@ -33,11 +46,12 @@ fn random_workloads(
     context: &LaneContext,
     transcript: &mut Transcript,
     workloads: u64,
+    rules: Rules,
 ) -> Result<(), LaneError> {
     let mut faults = Faults::default();
     for number in 0..workloads {
         let seed = context.seed().fork("workload").fork(&number.to_string());
-        let summary = Workload::new(seed)?.run(&mut faults)?;
+        let summary = Workload::new(seed, rules)?.run(&mut faults)?;
         transcript.event(&summary.field("number", number));
     }
     record_faults(
@@ -64,6 +78,7 @@ struct Faults {
 }
 
 struct Workload {
+    rules: Rules,
     faults: Faults,
     rng: Rng,
     log: Vec<Vec<u8>>,
@@ -80,8 +95,9 @@ struct Workload {
 }
 
 impl Workload {
-    fn new(seed: Seed) -> Result<Self, LaneError> {
+    fn new(seed: Seed, rules: Rules) -> Result<Self, LaneError> {
         let mut workload = Self {
+            rules,
             faults: Faults::default(),
             rng: Rng::new(seed),
             log: Vec::new(),
@@ -94,6 +110,10 @@ impl Workload {
             tick: 0,
             outcomes: [0; 3],
         };
+        if rules == Rules::Old {
+            workload.term = 1;
+            workload.append(&Change::StartEpoch { term: Term::new(1), node: NodeId::new(0) })?;
+        }
         workload.elect(0)?;
         let limits = Limits { subscription_entries_max: 30, ..Limits::default() };
         workload.append(&Change::Configure(limits))?;
@@ -252,8 +272,13 @@ impl Workload {
         self.term += 1;
         let options = RelayOptions { resend_ticks_min: 3, resend_ticks_max: 12, ..RelayOptions::default() };
         self.relay = Relay::new(Term::new(self.term), options)?;
-        let node = NodeId::new(replica as u64);
-        self.append(&Change::StartEpoch { term: Term::new(self.term), node })?;
+        self.log.extend(self.relay.start_epoch(&self.replicas[replica], NodeId::new(replica as u64)));
+        self.catch_up(replica)?;
+        expect(
+            "has the current rules",
+            &self.replicas[replica].is_upgraded(),
+            &(self.rules == Rules::Current),
+        )?;
         for client in &mut self.clients {
             client.receiver.handle_disconnect();
         }

@@ -71,6 +71,8 @@ const MODULES: &[(&str, &[&str])] = &[
     ("crates/guest/tests", &["allocator"]),
     // Wakers from integers, intercepted calls of the C library, and a list that the linker creates.
     ("crates/sim/src", &["task_waker", "intercept", "site"]),
+    // Leases, and locks of open file descriptions.
+    ("crates/os-files/src", &["sys"]),
     // Forks a test.
     ("crates/test-support/src", &["fork"]),
     // Maps sealed segments, and a page that a fork clears.

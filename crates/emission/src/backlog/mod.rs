@@ -33,13 +33,6 @@ use crate::ids::number::ProducerId;
 use crate::outbox::history::History;
 use crate::window::{NumberStatus, Window};
 
-mod record;
-mod refusal;
-mod salvage;
-mod snapshot;
-mod token;
-mod topic;
-
 pub use record::Event;
 use record::Record;
 pub use refusal::{Refusal, check_name};
@@ -110,6 +103,15 @@ impl Backlog {
     /// `nonce` enters the tokens. Draw a new one at each start of the process: a log that is restored from a backup
     /// then never repeats a token. `bytes_max` is the limit of [`Self::bytes`].
     ///
+    /// ```
+    /// # use samestep_emission::{Index, backlog::{Backlog, Event}};
+    /// let (mut backlog, mut log) = (Backlog::new(), Vec::new());
+    /// backlog.subscribe("orders", "billing", &mut log)?;
+    /// backlog.publish([("orders", b"order 1".as_slice())], None, 7, 1 << 20, &mut log)?;
+    /// assert_eq!(backlog.published("orders"), 1); // now append `log` to your durable log
+    /// # Ok::<_, Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`Refusal`] if a name is invalid, a limit is reached, or `origin` is too old to be recognized.
@@ -161,6 +163,17 @@ impl Backlog {
     }
 
     /// Acknowledges all events up to that of `token`. Pass a client's token to [`Self::check_token`] first.
+    ///
+    /// ```
+    /// # use samestep_emission::{Index, backlog::{Backlog, Event}};
+    /// # let (mut backlog, mut log) = (Backlog::new(), Vec::new());
+    /// # backlog.subscribe("orders", "billing", &mut log)?;
+    /// # backlog.publish([("orders", b"order 1".as_slice())], None, 7, 1 << 20, &mut log)?;
+    /// let event = Event::decode(Index::new(2), &log[1])?.ok_or("not an event")?;
+    /// backlog.acknowledge("orders", "billing", event.token, &mut log)?;
+    /// assert_eq!(backlog.needed_from(), backlog.next_index());
+    /// # Ok::<_, Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -430,3 +443,11 @@ impl Backlog {
 const TOPICS_MAX: usize = 1 << 16;
 const SUBSCRIPTIONS_MAX: usize = 1 << 16;
 const PRODUCERS_MAX: usize = 1 << 12;
+
+// These follow the constructors, so that rustdoc lists those first.
+mod record;
+mod refusal;
+mod salvage;
+mod snapshot;
+mod token;
+mod topic;

@@ -18,7 +18,9 @@ pub(crate) use codec::{
 /// from. The variants are the record kinds of format version 1. [`Self::encode`] documents their bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change<'a> {
-    /// Starts the next [`Epoch`](crate::Epoch). A new leader proposes this change before any other.
+    /// Starts the next [`Epoch`](crate::Epoch). A new leader proposes it before any other change, through
+    /// [`Relay::start_epoch`](crate::Relay::start_epoch). A log that begins with this record alone is one of version 0.1.0,
+    /// and has [its rules](crate::Outbox::upgrade_record).
     StartEpoch {
         /// The leader's term. It must be higher than the terms of all earlier epochs.
         term: Term,

@@ -23,7 +23,7 @@ impl Outbox {
     ///
     /// # Panics
     ///
-    /// If the outbox has not applied the [upgrade record](Self::upgrade_record).
+    /// If the log has the rules of version 0.1.0: see [`Self::is_upgraded`].
     pub fn emit_all(
         &mut self,
         index: Index,

@@ -44,7 +44,7 @@ pub enum Rejected {
     Full(Full),
     /// The event came before the first epoch. The leader must first propose a
     /// [`Change::StartEpoch`](crate::Change::StartEpoch).
-    #[error("the outbox has no epoch yet: the leader must first propose `Change::StartEpoch`")]
+    #[error("the outbox has no epoch yet: the leader must first propose the entries of `Relay::start_epoch`")]
     NoEpoch,
     /// An epoch cannot start, because its term is not higher than that of the current epoch. Either a later leader has
     /// started an epoch, or this record was proposed twice.

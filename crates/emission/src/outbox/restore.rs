@@ -23,6 +23,19 @@ impl Outbox {
     /// Restores an outbox from `bytes`, which must be exactly the bytes that [`Self::snapshot`] returned. Continue with
     /// the log entry after [`Self::applied`].
     ///
+    /// ```
+    /// # use samestep_emission::*;
+    /// # let (mut outbox, mut relay) = (Outbox::new(), Relay::new(Term::new(1), RelayOptions::default())?);
+    /// # for (index, entry) in (1..).zip(relay.start_epoch(&outbox, NodeId::new(1))) { outbox.apply_entry(Index::new(index), &entry)??; }
+    /// # let (fingerprint, token, stall) = (Fingerprint::new(7), Token::new([1; 16]), OverflowPolicy::Suspend);
+    /// # outbox.try_apply(Index::new(3), &Change::Subscribe { client: b"ada", fingerprint, token, stall })?;
+    /// # outbox.try_apply(Index::new(4), &Change::Emit { target: Target::Topic(fingerprint), origin: None, payload: b"42" })?;
+    /// # let (client, id, now) = (ClientId::new("ada")?, SubscriptionId::new(1), Tick::new(0));
+    /// let restored = Outbox::restore(&outbox.snapshot())?;
+    /// assert_eq!((restored.applied(), restored.pending_entries()), (Index::new(4), 1));
+    /// # Ok::<_, Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`RestoreError`] if the bytes are not a snapshot, or if no outbox can have the state that they describe.

@@ -12,12 +12,13 @@ use crate::change::DecodeError;
 use crate::outbox::error::{ApplyError, Rejected};
 
 impl Outbox {
-    /// The bytes of the log entry that switches an outbox to the current rules. Pass them to [`Self::apply_entry`] like
-    /// any other entry; they are not a [`Change`](crate::Change). Applying the record again has no effect.
+    /// The bytes of the log entry that switches a log of version 0.1.0 to the current rules. Pass them to
+    /// [`Self::apply_entry`] like any other entry; they are not a [`Change`](crate::Change). Applying the record again has
+    /// no effect. A log that [`Relay::start_epoch`](crate::Relay::start_epoch) has begun does not need it.
     ///
-    /// **Make it the first entry of every new log.** Entries before it apply by the rules of version 0.1.0, so an old
-    /// log replays to the state that it had. In a running cluster, first replace the binary of every replica, and then
-    /// propose the record. An older binary rejects it and continues by the old rules, so its state diverges.
+    /// Entries before the record apply by the rules of version 0.1.0, so an old log replays to the state that it had. In
+    /// a running cluster, first replace the binary of every replica, and then propose the record. An older binary
+    /// rejects it and continues by the old rules, so its state diverges.
     ///
     /// | | Before the record | After it |
     /// |---|---|---|
@@ -34,10 +35,16 @@ impl Outbox {
         UPGRADE_RECORD.to_vec()
     }
 
-    /// Whether the outbox has applied the [upgrade record](Self::upgrade_record).
+    /// Whether the outbox has the current rules: from the start of its log, or since the
+    /// [upgrade record](Self::upgrade_record).
     #[inline]
     pub fn is_upgraded(&self) -> bool {
         self.history != History::UNKNOWN
+    }
+
+    /// Whether no epoch has begun, so that the log cannot have an event.
+    pub(crate) fn is_new(&self) -> bool {
+        self.leader_epoch.epoch.get() == 0
     }
 
     /// Applies an entry that [`Change::decode`](crate::Change::decode) refused with `error`.
@@ -47,7 +54,7 @@ impl Outbox {
         entry: &[u8],
         error: DecodeError,
     ) -> Result<Result<Applied, Rejected>, ApplyError> {
-        if entry == UPGRADE_RECORD {
+        if entry == UPGRADE_RECORD || (entry == FIRST_RECORD && self.is_new()) {
             self.skip(index)?;
             self.upgrade();
             return Ok(Ok(Applied::Upgraded));
@@ -91,3 +98,6 @@ impl Outbox {
 
 /// Version 2, kind 12. The text keeps a foreign entry of an old log from being mistaken for the record.
 const UPGRADE_RECORD: &[u8] = b"\x02\x0csamestep outbox";
+/// Gives a log without an epoch the current rules. A leader that has not applied its log yet may propose this later, too.
+/// It has kind 0, so every release then rejects it as malformed, and none stops or diverges.
+pub(crate) const FIRST_RECORD: &[u8] = b"\x01\x00samestep outbox, rules 2";

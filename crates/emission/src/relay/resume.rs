@@ -57,6 +57,20 @@ impl Relay {
     /// events as [`Output::DeliverWithToken`](crate::Output::DeliverWithToken). Close the subscription's previous
     /// connection.
     ///
+    /// ```
+    /// # use samestep_emission::*;
+    /// # let (mut outbox, mut relay) = (Outbox::new(), Relay::new(Term::new(1), RelayOptions::default())?);
+    /// # for (index, entry) in (1..).zip(relay.start_epoch(&outbox, NodeId::new(1))) { outbox.apply_entry(Index::new(index), &entry)??; }
+    /// # let (fingerprint, token, stall) = (Fingerprint::new(7), Token::new([1; 16]), OverflowPolicy::Suspend);
+    /// # outbox.try_apply(Index::new(3), &Change::Subscribe { client: b"ada", fingerprint, token, stall })?;
+    /// # outbox.try_apply(Index::new(4), &Change::Emit { target: Target::Topic(fingerprint), origin: None, payload: b"42" })?;
+    /// # let (client, id, now) = (ClientId::new("ada")?, SubscriptionId::new(1), Tick::new(0));
+    /// let stored = ResumeToken::new(id, fingerprint, Position::START); // from the client
+    /// let (answer, _token) = relay.handle_resume(&outbox, &client, stored, Leadership::Confirmed, now)?;
+    /// assert_eq!(answer, Answer::Ok { next: Seq::new(1) });
+    /// # Ok::<_, Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`ResumeError`] if this node's answer could be outdated, or if the log has no upgrade record.

@@ -331,6 +331,6 @@ fn refusals_are_values() {
     let refused = Rejected::NoEpoch;
     assert_eq!(
         refused.to_string(),
-        "the outbox has no epoch yet: the leader must first propose `Change::StartEpoch`"
+        "the outbox has no epoch yet: the leader must first propose the entries of `Relay::start_epoch`"
     );
 }

@@ -1,7 +1,8 @@
 //! Old logs, the upgrade record, and records of newer versions.
 
 use samestep_emission::{
-    Applied, ApplyError, DecodeError, Index, Origin, Outbox, ProducerId, Rejected, ReplayError,
+    Applied, ApplyError, DecodeError, Index, NodeId, Origin, Outbox, ProducerId, Rejected, Relay,
+    RelayOptions, ReplayError, Term,
 };
 use xxhash_rust::xxh64::xxh64;
 
@@ -38,6 +39,42 @@ fn an_old_log_replays_to_the_old_states_and_upgrades_alike_from_any_snapshot() {
         assert_eq!(outbox.apply_entry(index, &Outbox::upgrade_record()), Ok(Ok(Applied::Upgraded)));
         assert_eq!(outbox.snapshot(), upgraded);
         assert_eq!(Outbox::restore(upgraded).unwrap().pending_bytes(), outbox.pending_bytes());
+    }
+}
+
+fn start_entries(term: u64, outbox: &Outbox) -> Vec<Vec<u8>> {
+    Relay::new(Term::new(term), RelayOptions::default()).unwrap().start_epoch(outbox, NodeId::new(1))
+}
+
+fn apply_next(outbox: &mut Outbox, entry: &[u8]) -> Result<Result<Applied, Rejected>, ApplyError> {
+    outbox.apply_entry(outbox.applied().next().unwrap(), entry)
+}
+
+#[test]
+fn a_new_log_gets_the_current_rules_with_its_first_epoch() {
+    let (mut outbox, mut by_hand) = (Outbox::new(), Outbox::new());
+    let entries = start_entries(1, &outbox);
+    assert_eq!(entries[0], include_bytes!("../golden/first-record.bin"));
+    for (entry, of_hand) in entries.iter().zip([&Outbox::upgrade_record(), &entries[1]]) {
+        assert_eq!(apply_next(&mut outbox, entry), apply_next(&mut by_hand, of_hand));
+    }
+    assert_eq!(outbox.snapshot(), by_hand.snapshot());
+    assert_eq!(start_entries(2, &outbox).len(), 1);
+    assert!(matches!(apply_next(&mut outbox, &[3, 1]), Err(ApplyError::Unsupported { .. })));
+}
+
+/// A leader proposes its epoch before it has applied the stored log. Older releases take the record as malformed.
+#[test]
+fn a_leader_that_lags_changes_the_rules_of_no_stored_log() {
+    let snapshots: [&[u8]; 2] =
+        [include_bytes!("../golden/snapshot-v2.bin"), include_bytes!("../golden/snapshot-v3.bin")];
+    for snapshot in snapshots {
+        let mut outbox = Outbox::restore(snapshot).unwrap();
+        let (mut older, entries) = (outbox.clone(), start_entries(99, &Outbox::new()));
+        assert_eq!(start_entries(99, &outbox), entries[1..]);
+        assert_eq!(apply_next(&mut outbox, &entries[0]), apply_next(&mut older, &[1, 0]));
+        assert_eq!(outbox.snapshot(), older.snapshot());
+        assert_eq!(apply_next(&mut outbox, &entries[1]), apply_next(&mut older, &entries[1]));
     }
 }
 

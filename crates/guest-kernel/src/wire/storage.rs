@@ -128,6 +128,8 @@ pub enum FileRequest {
     },
     /// From now on, only the writes that ask for it append. `EOPNOTSUPP` if the storage cannot do that.
     StopAppending,
+    /// `EAGAIN` if another open file has the same inode.
+    CheckExclusive,
     /// Count the pages of zeros in this range as holes.
     NoteHole {
         start: u64,

@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 use samestep_provider_traits::simulator::{Contents, Inodes, User, spend_budget};
 use samestep_provider_traits::{Attributes, DirEntry, FileKind, Metadata, Space, TimeProvider};
 
+use super::delayed::Delays;
 use super::tree::{NodeId, Tree};
 use crate::MemoryTimeProvider;
 
@@ -47,6 +48,7 @@ struct State {
     /// The planned failure of an operation that changes the disk, if any.
     plan: Option<Fault>,
     change_count: u64,
+    delays: Delays,
 }
 
 /// A planned failure.
@@ -64,7 +66,12 @@ impl MemoryDisk {
 
     fn from_tree(tree: Tree) -> Self {
         Self {
-            state: Rc::new(RefCell::new(State { tree, plan: None, change_count: 0 })),
+            state: Rc::new(RefCell::new(State {
+                tree,
+                plan: None,
+                change_count: 0,
+                delays: Delays::default(),
+            })),
             clock: None,
             user: None,
         }
@@ -141,6 +148,10 @@ impl MemoryDisk {
 
     pub(super) fn with_tree<T>(&self, operate: impl FnOnce(&mut Tree) -> T) -> T {
         operate(&mut self.state.borrow_mut().tree)
+    }
+
+    pub(super) fn with_delays<T>(&self, operate: impl FnOnce(&mut Delays) -> T) -> T {
+        operate(&mut self.state.borrow_mut().delays)
     }
 
     pub(super) fn unlock(&self, node: NodeId) {

@@ -1,6 +1,6 @@
 //! Open files.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::future::Future;
 use std::io::{self, ErrorKind};
@@ -13,6 +13,7 @@ use samestep_provider_traits::{
     Access, Alignment, Attributes, BufResult, Creation, File, IoBuf, IoBufMut, Metadata, OpenOptions,
 };
 
+use super::delayed::DelayedWrite;
 use super::disk::MemoryDisk;
 use super::tree::NodeId;
 
@@ -31,6 +32,8 @@ struct Open {
     is_closed: Cell<bool>,
     /// Whether a sync failed. Later syncs then fail too, because it is unknown which data is durable.
     is_poisoned: Cell<bool>,
+    /// The writes of this open file that may be in flight.
+    delayed: RefCell<Vec<Rc<DelayedWrite>>>,
 }
 
 impl MemoryFile {
@@ -66,6 +69,7 @@ impl MemoryFile {
             is_append: Cell::new(options.is_append()),
             is_closed,
             is_poisoned,
+            delayed: RefCell::default(),
         };
         Ok(Self { open: Rc::new(open) })
     }
@@ -112,15 +116,24 @@ impl Open {
         })
     }
 
-    fn write(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
+    async fn write(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
         self.check_writable()?;
-        self.disk.change(|tree| {
-            let offset = if self.is_append.get() { tree.bytes(self.node).len() as u64 } else { offset };
-            tree.write(self.node, bytes, offset)
-        })
+        let offset = if self.is_append.get() { self.metadata()?.len } else { offset };
+        let Some(delayed) = self.disk.delay(self.node, bytes, offset) else {
+            return self.disk.change(|tree| tree.write(self.node, bytes, offset));
+        };
+        self.delayed.borrow_mut().push(Rc::clone(&delayed));
+        delayed.ended().await
+    }
+
+    fn finish_writes(&self) {
+        for own in self.delayed.take() {
+            self.disk.finish_where(|write| Rc::ptr_eq(write, &own));
+        }
     }
 
     fn sync(&self) -> io::Result<()> {
+        self.finish_writes();
         if self.is_poisoned.get() {
             let message = "a sync of this file failed, so written data may be lost: open the file again, and repeat \
                            the writes";
@@ -168,7 +181,7 @@ impl File for MemoryFile {
         let open = Rc::clone(&self.open);
         async move {
             open.disk.spend_budget().await;
-            let count = open.write(buf.as_bytes(), offset);
+            let count = open.write(buf.as_bytes(), offset).await;
             (count, buf)
         }
     }
@@ -210,6 +223,7 @@ impl File for MemoryFile {
     }
 
     async fn close(self) -> io::Result<()> {
+        self.open.finish_writes();
         self.open.is_closed.set(true);
         self.open.disk.spend_budget().await;
         Ok(())
@@ -238,6 +252,10 @@ impl File for MemoryFile {
 
     fn note_hole(&self, range: Range<u64>) {
         self.open.disk.with_tree(|tree| tree.punch(self.open.node, &range));
+    }
+
+    fn is_exclusive(&self) -> bool {
+        self.open.disk.with_tree(|tree| tree.open_count(self.open.node)) == 1
     }
 
     fn link_count(&self) -> Option<u64> {

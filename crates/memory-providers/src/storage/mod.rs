@@ -1,5 +1,6 @@
 //! Storage provider for the in-memory disk.
 
+mod delayed;
 mod disk;
 mod file;
 mod tree;
@@ -99,6 +100,7 @@ impl StorageProvider for MemoryStorageProvider {
         self.at(path, |disk, path| {
             let node = disk.change(|tree| tree.find_or_create(path))?;
             disk.inspect(|tree| tree.lock(node))?;
+            disk.finish_fenced_writes(node);
             Ok(MemoryLock { disk: disk.clone(), node, path: path.to_owned() })
         })
     }
@@ -174,6 +176,7 @@ pub struct MemoryLock {
 
 impl Drop for MemoryLock {
     fn drop(&mut self) {
+        self.disk.fence_writes(self.node);
         self.disk.unlock(self.node);
     }
 }

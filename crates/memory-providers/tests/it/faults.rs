@@ -197,3 +197,29 @@ fn injected_fault_fails_only_the_chosen_operation() {
     });
     assert_eq!(world.block_on(|world| contents(world, "f")).unwrap(), b"ac");
 }
+
+/// Only a successor that takes the lock is safe from a delayed write.
+#[test]
+fn a_delayed_write_outlives_its_owner_but_not_its_lock() {
+    for (takes_lock, expected) in [(false, b"old"), (true, b"new")] {
+        let world = MemoryWorld::new(1);
+        world.disk().delay_next_write();
+        world.block_on(|world| async move {
+            let (storage, lock) = (world.storage(), Path::new("LOCK"));
+            let (held, file) = (storage.lock(lock).await.unwrap(), create(&world, "f").await);
+            let mut write = Box::pin(file.write_at(b"old", 0));
+            assert!(
+                write
+                    .as_mut()
+                    .poll(&mut std::task::Context::from_waker(std::task::Waker::noop()))
+                    .is_pending()
+            );
+            drop((write, file, held));
+            let _held = if takes_lock { storage.lock(lock).await.ok() } else { None };
+            let file = storage.open(Path::new("f"), OpenOptions::read_write()).await.unwrap();
+            file.write_all_and_sync(b"new", 0).await.0.unwrap();
+        });
+        world.disk().finish_writes();
+        assert_eq!(world.block_on(|world| contents(world, "f")).unwrap(), expected);
+    }
+}

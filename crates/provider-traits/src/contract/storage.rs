@@ -3,9 +3,11 @@
 use std::cell::Cell;
 use std::io::ErrorKind;
 use std::path::Path;
+use std::pin::Pin;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
+use std::task::{Context, Waker};
 
 use super::{Case, Harness, Outcome, bounded, case, poll_once, settle};
 use crate::{
@@ -35,6 +37,8 @@ pub fn cases<H: Harness>() -> Vec<Case<H>> {
         case!(what_is_missing_is_not_found),
         case!(paths_stay_below_the_root),
         case!(a_lock_has_one_holder),
+        case!(no_change_outlives_its_lock),
+        case!(a_file_that_is_open_twice_is_not_exclusive),
         case!(a_file_tells_its_alignment),
         case!(there_is_room),
         case!(a_removed_file_has_no_link),
@@ -226,7 +230,7 @@ async fn a_dropped_write_lands_before_a_sync_and_its_buffer_lives_until_then<P: 
     let freed_count = Rc::new(Cell::new(0));
     for number in 0..24_u8 {
         let buf = GuardedBuf::new(LEN, number + 1, &freed_count);
-        let dropped = pin_box(file.write_at(buf, u64::from(number) * LEN as u64));
+        let dropped = Box::pin(file.write_at(buf, u64::from(number) * LEN as u64));
         if number % 2 == 0 {
             let mut dropped = dropped;
             if let Poll::Ready((outcome, _)) = poll_once(dropped.as_mut()).await {
@@ -258,15 +262,11 @@ async fn a_dropped_write_lands_before_a_sync_and_its_buffer_lives_until_then<P: 
     assert_eq!(freed_count.get(), 24, "a buffer was never freed");
 }
 
-fn pin_box<F>(future: F) -> std::pin::Pin<Box<F>> {
-    Box::pin(future)
-}
-
 async fn a_dropped_read_changes_nothing<P: Providers>(world: P) {
     let file = new_file(&world, "f").await;
     write(&file, b"abc", 0).await;
     for _ in 0..8 {
-        let mut dropped = pin_box(file.read_at(vec![0; 4096], 0));
+        let mut dropped = Box::pin(file.read_at(vec![0; 4096], 0));
         let _ = poll_once(dropped.as_mut()).await;
     }
     assert_eq!(contents(&file).await, b"abc");
@@ -456,6 +456,44 @@ async fn a_lock_has_one_holder<P: Providers>(world: P) {
     drop(world.storage().lock(Path::new("OTHER")).await.unwrap());
     drop(held);
     assert_eq!(contents_at(&world, "LOCK").await.unwrap(), b"", "the lock file must be empty");
+}
+
+/// The holder drops its futures after their first polls. Whatever its successor then finds must stay.
+async fn no_change_outlives_its_lock<P: Providers>(world: P) {
+    let storage = world.storage();
+    for round in 0..24_u8 {
+        let held = storage.lock(Path::new("LOCK")).await.unwrap();
+        let name = format!("f{round}");
+        let (file, moved) = (new_file(&world, &name).await, format!("g{round}"));
+        let mut changes: Vec<Pin<Box<dyn Future<Output = ()>>>> = Vec::new();
+        for part in 0..8 {
+            let write = file.write_at(vec![1; 64 << 10], part << 16);
+            changes.push(Box::pin(async { drop(write.await) }));
+        }
+        let (resize, rename) = (file.allocate(1 << 20), storage.rename(name.as_ref(), moved.as_ref()));
+        changes.push(Box::pin(async { drop(resize.await) }));
+        changes.push(Box::pin(async { drop(rename.await) }));
+        changes.rotate_left(usize::from(round) % 10);
+        for mut change in changes {
+            let _may_be_done = change.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        }
+        drop(held);
+        let _held = storage.lock(Path::new("LOCK")).await.unwrap();
+        let look =
+            async || (file.metadata().await.unwrap().len, storage.metadata(moved.as_ref()).await.is_ok());
+        let first = look().await;
+        file.write_all_at(vec![2; 1], 7 << 16).await.0.unwrap();
+        file.sync_data().await.unwrap();
+        assert_eq!(look().await, (first.0.max((7 << 16) + 1), first.1));
+        assert_eq!(file.read_exact_at(vec![0; 1], 7 << 16).await.1, [2]);
+    }
+}
+
+async fn a_file_that_is_open_twice_is_not_exclusive<P: Providers>(world: P) {
+    let file = new_file(&world, "f").await;
+    let reader = world.storage().open(Path::new("f"), OpenOptions::read_only()).await.unwrap();
+    world.storage().rename(Path::new("f"), Path::new("g")).await.unwrap();
+    assert!(!file.is_exclusive() && !reader.is_exclusive());
 }
 
 async fn a_file_tells_its_alignment<P: Providers>(world: P) {

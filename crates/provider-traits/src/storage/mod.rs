@@ -95,9 +95,17 @@ pub trait StorageProvider: Clone + 'static {
     /// Locks the file at `path`, which is created if it is missing. There is one holder at a time across all handles,
     /// providers and processes. The lock is released when it is dropped or its process ends. The file is not removed.
     ///
+    /// # No change outlives its lock
+    ///
+    /// An operation can continue after its future, its file or its runtime was dropped. On io_uring, a direct write can
+    /// even continue after its process was killed or has exited. So this call returns only when each change has ended
+    /// that the former holder's provider had in flight when the lock was released. Take the lock before you read what
+    /// a former holder may have written, and begin no change after you have dropped it.
+    ///
     /// # Errors
     ///
-    /// [`WouldBlock`](io::ErrorKind::WouldBlock) if the lock is held. This call never waits.
+    /// [`WouldBlock`](io::ErrorKind::WouldBlock) at once if the lock is held. On real files, also if the former
+    /// holder's changes have not ended within 10 s.
     fn lock(&self, path: &Path) -> impl Future<Output = io::Result<Self::Lock>> + use<Self>;
 
     /// Like [`Self::lock`], but for an existing directory. An operator can remove a lock file by mistake, but hardly that.
@@ -322,6 +330,14 @@ pub trait File: Clone + 'static {
         None
     }
 
+    /// Whether this is the only open file for these bytes: no other `open` and no mapping, of any process, has them. Ask
+    /// before you overwrite a file that another program may be copying.
+    ///
+    /// Returns `false` if that is unknown, which is the default. On real files, it is known only on Linux, to the owner.
+    fn is_exclusive(&self) -> bool {
+        false
+    }
+
     /// The layout of a simulated file, for samestep-guest. It is not part of the public interface.
     #[doc(hidden)]
     fn simulated_layout(&self, _window_bytes: u64) -> Option<inodes::Layout> {
@@ -517,8 +533,8 @@ impl OpenOptions {
     }
 
     /// Declares that the file is written only with [`File::write_all_and_sync`], and that each such call needs to make
-    /// only its own bytes durable. uring-rt then opens it with `O_DSYNC`, so that the call is one operation. Other
-    /// providers may ignore this.
+    /// only its own bytes durable. uring-rt then opens it with `O_DSYNC`, so that the call is one operation on file
+    /// systems that are known to honour that flag. Other providers may ignore this.
     pub const fn synchronous(self) -> Self {
         Self { synchronous: true, ..self }
     }

@@ -32,6 +32,7 @@ pub(super) enum ChoiceSite {
     CrashSectors,
     CrashInFlight,
     FreeBlocks,
+    LateWrite,
 }
 
 impl ChoiceSite {

@@ -21,6 +21,7 @@ mod direct;
 pub(crate) mod fault_budget;
 mod faults;
 mod journal;
+mod late;
 pub(crate) mod medium;
 mod operation;
 mod perform;
@@ -135,6 +136,7 @@ struct Disk {
     handles: Vec<Option<Handle>>,
     /// When all name changes in flight are complete.
     names_busy_until: SimTime,
+    late: late::Late,
     sector_bytes: usize,
     capacity_bytes: u64,
     /// A lower bound of the free space. The exact number needs a look at each file.
@@ -213,6 +215,7 @@ impl Disks {
             faults: Faults::new(configuration, kernel, node),
             handles: Vec::new(),
             names_busy_until: SimTime::ZERO,
+            late: late::Late::default(),
             sector_bytes,
             capacity_bytes: configuration.capacity_bytes,
             free_bytes_min: 0,
@@ -280,7 +283,10 @@ impl Disks {
         disk.device.forget_queue(kernel.now);
         disk.names_busy_until = kernel.now;
         match down {
-            Down::Graceful => disk.close_all(kernel, &mut self.corruption),
+            Down::Graceful => {
+                disk.end_operations(kernel, true);
+                disk.close_all(kernel, &mut self.corruption);
+            }
             Down::Crash => {
                 let drawn = disk.next_crash.take().unwrap_or_else(|| disk.crash_kind(kernel));
                 let is_power_cut = drawn != CrashKind::Clean
@@ -291,10 +297,12 @@ impl Disks {
                     kernel.progress.power_cut(node);
                     kernel.faults.note_effect(node, Effect::PowerCut);
                 }
+                self.nodes[node.0 as usize].end_operations(kernel, !is_power_cut);
                 self.nodes[node.0 as usize].crash(kernel, &mut self.corruption, kind);
                 self.crash_volumes(kernel, clocks, node, kind);
             }
             Down::CrashAndWipe => {
+                disk.end_operations(kernel, false);
                 disk.wipe();
                 disk.call_log.reset(kernel.now, "the disk is wiped");
                 self.corruption.wiped(node);
@@ -462,6 +470,7 @@ impl Disks {
         let disk = &mut self.nodes[lock.node.0 as usize];
         if disk.is_up && disk.boot == lock.boot {
             disk.tree.file_mut(lock.inode).is_locked = false;
+            disk.late.release(lock.inode);
             disk.tree.unuse_file(lock.inode);
         }
     }
@@ -519,7 +528,8 @@ impl Disk {
             | Request::SetLen { .. } => Load::Write { bytes: 0 },
         };
         self.hold(operation)?;
-        let mut over = self.device.finish_time(load, kernel);
+        let over = self.device.finish_time(load, kernel);
+        let mut over = self.late.begin(&operation.request, kernel.now, over);
         if let Some(file) = operation.request.file() {
             let inode = self.inode_of(file);
             let file = self.tree.file_mut(inode);

@@ -101,10 +101,11 @@ impl Disk {
             Request::Lock { path } => {
                 let inode = self.find_to_open(path, OpenOptions::read_write().create())?;
                 let file = self.tree.use_file(inode)?;
-                if std::mem::replace(&mut file.is_locked, true) {
+                if self.late.is_fenced(inode, kernel.now) || std::mem::replace(&mut file.is_locked, true) {
                     self.tree.unuse_file(inode);
                     return Err(ErrorKind::WouldBlock.into());
                 }
+                self.land_late_writes(kernel, corruption, inode);
                 return Ok(Response::Lock(LockId { node: self.node, boot: self.boot, inode }));
             }
             Request::CreateDirAll { path } => self.tree.create_dir_all(path)?,
@@ -154,7 +155,9 @@ impl Disk {
             }
             Request::Write { file, offset } => {
                 let write = Write { file: *file, offset: *offset, number: operation.write_number };
-                return self.write(kernel, &write, &operation.buffer).map(Response::Count);
+                let written = self.write(kernel, &write, &operation.buffer);
+                self.land_late_writes(kernel, corruption, self.inode_of(write.file));
+                return written.map(Response::Count);
             }
             Request::Sync { file, range, .. } => {
                 self.sync(kernel, corruption, *file, operation.write_number, range.as_ref())?;

@@ -10,6 +10,7 @@ mod disk_entries;
 mod disk_families;
 mod disk_faults;
 mod disk_images;
+mod disk_locks;
 mod disk_names;
 mod environment;
 mod explanations;

@@ -29,6 +29,10 @@ pub(super) trait Backend: fmt::Debug + Send + Sync + 'static {
     fn link_count(&self) -> Option<u64> {
         None
     }
+
+    fn is_exclusive(&self) -> bool {
+        false
+    }
 }
 
 /// The extent of a sync.
@@ -119,6 +123,10 @@ impl Disk {
 }
 
 impl Backend for Disk {
+    fn is_exclusive(&self) -> bool {
+        samestep_os_files::is_exclusive(&self.file)
+    }
+
     /// The last close of a removed file frees its blocks, and a network file system flushes at each close.
     fn may_close_block(&self) -> bool {
         self.is_remote || rustix::fs::fstat(&self.file).map_or(true, |stat| stat.st_nlink == 0)

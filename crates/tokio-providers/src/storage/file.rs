@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
+use samestep_os_files::Changes;
 use samestep_provider_traits::{
     Access, AlignedBuf, Alignment, BufResult, File, IoBuf, IoBufMut, Metadata, OpenOptions,
 };
@@ -33,6 +34,8 @@ struct Open {
     /// `None` after a handle has closed the file.
     backend: RefCell<Option<Arc<dyn Backend>>>,
     in_flight: InFlight,
+    /// The changes of all files of the provider.
+    changes: Changes,
     /// Held during a sync, so that only one runs at a time. The kernel reports a failure to only one of several
     /// concurrent syncs and success to the others.
     earlier_syncs: Arc<Mutex<EarlierSyncs>>,
@@ -48,10 +51,16 @@ struct EarlierSyncs {
 }
 
 impl TokioFile {
-    pub(super) fn new(backend: Arc<dyn Backend>, options: OpenOptions, alignment: Alignment) -> Self {
+    pub(super) fn new(
+        backend: Arc<dyn Backend>,
+        options: OpenOptions,
+        alignment: Alignment,
+        changes: Changes,
+    ) -> Self {
         let open = Open {
             backend: RefCell::new(Some(backend)),
             in_flight: InFlight::default(),
+            changes,
             earlier_syncs: Arc::default(),
             access: options.access(),
             is_direct: options.is_direct(),
@@ -108,7 +117,11 @@ impl Open {
                 "the file is closed: `close` was called on one of its handles",
             ));
         };
-        Ok(self.in_flight.begin(effect, move || work(&*backend)))
+        let change = (effect == Effect::Change).then(|| self.changes.begin());
+        Ok(self.in_flight.begin(effect, move || {
+            let _change = change;
+            work(&*backend)
+        }))
     }
 
     /// Checks the alignment that a direct file requires, also of the caller's buffer. The pool uses an aligned copy,
@@ -238,6 +251,10 @@ impl File for TokioFile {
 
     fn link_count(&self) -> Option<u64> {
         self.open.backend.borrow().as_ref()?.link_count()
+    }
+
+    fn is_exclusive(&self) -> bool {
+        self.open.backend.borrow().as_ref().is_some_and(|backend| backend.is_exclusive())
     }
 
     fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {

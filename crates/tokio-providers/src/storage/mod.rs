@@ -5,7 +5,6 @@ mod file;
 mod in_flight;
 mod root;
 
-use std::fs::{File, TryLockError};
 use std::future::Future;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,6 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use rustix::fs::OFlags;
+use samestep_os_files::{Changes, Lock};
 use samestep_provider_traits::{
     DirEntry, Metadata, NewEntry, OpenOptions, Space, StorageProvider, relative_path,
 };
@@ -29,6 +29,7 @@ use crate::budget;
 #[derive(Clone, Debug)]
 pub struct TokioStorageProvider {
     root: Arc<Root>,
+    changes: Changes,
 }
 
 impl TokioStorageProvider {
@@ -38,7 +39,7 @@ impl TokioStorageProvider {
     ///
     /// Symbolic links are followed, even if they lead out of the directory.
     pub fn new(root: impl Into<PathBuf>) -> Self {
-        Self { root: Arc::new(Root::new(root.into())) }
+        Self { root: Arc::new(Root::new(root.into())), changes: Changes::default() }
     }
 
     /// Calls `work` with the root and a path below it, on a blocking thread.
@@ -53,6 +54,29 @@ impl TokioStorageProvider {
             on_pool(move || work(&root, &path)).await
         }
     }
+
+    /// Like [`Self::at`], for work that may change a name or a file. The next holder of a lock waits for it.
+    fn change_at<T, W>(&self, path: &Path, work: W) -> impl Future<Output = io::Result<T>> + use<T, W>
+    where
+        T: Send + 'static,
+        W: FnOnce(&Root, &Path) -> io::Result<T> + Send + 'static,
+    {
+        let (storage, path) = (self.clone(), path.to_owned());
+        async move {
+            let change = storage.changes.begin();
+            let counted = storage.at(&path, move |root, path| {
+                let _change = change;
+                work(root, path)
+            });
+            counted.await
+        }
+    }
+
+    fn lock_at(&self, path: &Path, flags: OFlags) -> impl Future<Output = io::Result<TokioLock>> + use<> {
+        let changes = self.changes.clone();
+        let lock = self.at(path, move |root, path| Lock::take(|| root.open(path, flags)));
+        async move { Ok(TokioLock { lock: lock.await?, changes }) }
+    }
 }
 
 impl StorageProvider for TokioStorageProvider {
@@ -63,20 +87,21 @@ impl StorageProvider for TokioStorageProvider {
     /// [`IsADirectory`](io::ErrorKind::IsADirectory). If the path's parent is a file, the error is
     /// [`NotADirectory`](io::ErrorKind::NotADirectory).
     fn open(&self, path: &Path, options: OpenOptions) -> impl Future<Output = io::Result<TokioFile>> + use<> {
-        let opened = self.at(path, move |root, path| Disk::open(root, path, options));
+        let changes = self.changes.clone();
+        let opened = self.change_at(path, move |root, path| Disk::open(root, path, options));
         async move {
             let (disk, alignment) = opened.await?;
-            Ok(TokioFile::new(Arc::new(disk), options, alignment))
+            Ok(TokioFile::new(Arc::new(disk), options, alignment, changes))
         }
     }
 
     fn create_dir_all(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
-        self.at(path, Root::create_dir_all)
+        self.change_at(path, Root::create_dir_all)
     }
 
     /// Creates a directory with its mode, minus the umask. Other entries are unsupported.
     fn create_entry(&self, path: &Path, entry: NewEntry) -> impl Future<Output = io::Result<()>> + use<> {
-        self.at(path, move |root, path| {
+        self.change_at(path, move |root, path| {
             let NewEntry::Directory { mode } = entry else {
                 let message = "create_entry: this storage provider creates only directories";
                 return Err(io::Error::new(io::ErrorKind::Unsupported, message));
@@ -87,15 +112,15 @@ impl StorageProvider for TokioStorageProvider {
 
     fn rename(&self, from: &Path, to: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         let to = relative_path(to);
-        self.at(from, move |root, from| root.rename(from, &to?))
+        self.change_at(from, move |root, from| root.rename(from, &to?))
     }
 
     fn remove(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
-        self.at(path, Root::remove)
+        self.change_at(path, Root::remove)
     }
 
     fn remove_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
-        self.at(path, Root::remove_dir)
+        self.change_at(path, Root::remove_dir)
     }
 
     fn list(&self, path: &Path) -> impl Future<Output = io::Result<Vec<DirEntry>>> + use<> {
@@ -133,13 +158,12 @@ impl StorageProvider for TokioStorageProvider {
 
     /// Locks a file as the trait describes, with `flock` or the platform's equivalent.
     fn lock(&self, path: &Path) -> impl Future<Output = io::Result<TokioLock>> + use<> {
-        self.at(path, |root, path| TokioLock::take(root.open(path, OFlags::RDWR | OFlags::CREATE)?))
+        self.lock_at(path, OFlags::RDWR | OFlags::CREATE)
     }
 
     fn lock_directory(&self, path: &Path) -> impl Future<Output = io::Result<Option<TokioLock>>> + use<> {
-        self.at(path, |root, path| {
-            TokioLock::take(root.open(path, OFlags::RDONLY | OFlags::DIRECTORY)?).map(Some)
-        })
+        let lock = self.lock_at(path, OFlags::RDONLY | OFlags::DIRECTORY);
+        async move { lock.await.map(Some) }
     }
 
     fn space(&self) -> impl Future<Output = io::Result<Space>> + use<> {
@@ -154,34 +178,14 @@ impl StorageProvider for TokioStorageProvider {
 /// A held file lock. Dropping this value releases the lock.
 #[derive(Debug)]
 pub struct TokioLock {
-    file: File,
-    /// The process that took the lock. A forked child shares the lock, and must not release it.
-    pid: u32,
-}
-
-impl TokioLock {
-    fn take(file: File) -> io::Result<Self> {
-        match file.try_lock() {
-            Ok(()) => Ok(Self { file, pid: own_pid() }),
-            Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
-            Err(TryLockError::Error(error)) => Err(error),
-        }
-    }
+    lock: Lock,
+    changes: Changes,
 }
 
 impl Drop for TokioLock {
-    /// Unlocks explicitly, because closing the descriptor is not enough: a child process that is being started holds
-    /// copies of it until its `exec`.
     fn drop(&mut self) {
-        if self.pid == own_pid() {
-            let _unlocked = self.file.unlock();
-        }
+        self.changes.extend_fence(&self.lock);
     }
-}
-
-#[expect(clippy::disallowed_methods, reason = "the id only distinguishes a forked child from its parent")]
-fn own_pid() -> u32 {
-    std::process::id()
 }
 
 /// Runs `work` on a blocking thread.
@@ -211,19 +215,6 @@ mod tests {
         assert!(std::fs::File::open("/proc").unwrap().sync_all().is_err());
         TokioRuntime::new().unwrap().block_on(async {
             TokioStorageProvider::new("/proc").sync_dir(Path::new("")).await.unwrap();
-        });
-    }
-
-    /// A child process that is being started holds copies of all descriptors. They must not keep the lock.
-    #[test]
-    fn duplicated_descriptors_do_not_keep_a_lock() {
-        let root = tempfile::tempdir().unwrap();
-        TokioRuntime::new().unwrap().block_on(async {
-            let storage = TokioStorageProvider::new(root.path());
-            let lock = storage.lock(Path::new("LOCK")).await.unwrap();
-            let _copy = lock.file.try_clone().unwrap();
-            drop(lock);
-            storage.lock(Path::new("LOCK")).await.unwrap();
         });
     }
 }

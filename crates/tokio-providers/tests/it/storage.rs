@@ -203,3 +203,30 @@ fn a_forked_child_does_not_release_a_lock() {
         });
     });
 }
+
+/// A write to a full FIFO stays in flight until the test reads, also after its runtime has ended.
+#[test]
+#[cfg(target_os = "linux")]
+fn the_next_holder_of_a_lock_waits_for_a_write_of_a_dropped_runtime() {
+    let root = tempfile::tempdir().unwrap();
+    rustix::fs::mkfifoat(rustix::fs::CWD, root.path().join("fifo"), rustix::fs::Mode::RWXU).unwrap();
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    let storage = || samestep_tokio_providers::TokioStorageProvider::new(root.path());
+    let (first, pause) = (runtime(), std::time::Duration::from_millis(30));
+    let mut reader = first.block_on(async {
+        let storage = storage();
+        let _held = storage.lock("LOCK".as_ref()).await.unwrap();
+        let fifo = storage.open("fifo".as_ref(), OpenOptions::read_write().append()).await.unwrap();
+        let mut reader = std::fs::File::open(root.path().join("fifo")).unwrap();
+        assert!(tokio::time::timeout(pause, fifo.write_at(vec![0; 1 << 20], 0)).await.is_err());
+        std::io::Read::read_exact(&mut reader, &mut [0]).unwrap();
+        reader
+    });
+    first.shutdown_background();
+    runtime().block_on(async {
+        let mut successor = Box::pin(storage().lock("LOCK".as_ref()));
+        assert!(tokio::time::timeout(pause, &mut successor).await.is_err());
+        std::io::copy(&mut reader, &mut std::io::sink()).unwrap();
+        successor.await.unwrap();
+    });
+}

@@ -62,6 +62,8 @@ pub(crate) struct ShardCore {
     pub(crate) locals: ShardLocals,
     /// For calls that io_uring lacks, such as those on directories and locks.
     pub(crate) pool: BlockingPool,
+    /// The jobs of `pool` that may change a file.
+    pub(crate) thread_changes: samestep_os_files::Changes,
     /// For lookups of host names, which may take long and cannot be cancelled.
     pub(crate) name_pool: BlockingPool,
     /// For blocking jobs of the program.
@@ -168,6 +170,7 @@ impl ShardCore {
             tasks: TaskSet::new(),
             locals: ShardLocals::default(),
             pool: BlockingPool::new(16),
+            thread_changes: samestep_os_files::Changes::default(),
             name_pool: BlockingPool::new(64),
             work_pool: BlockingPool::new(64),
             info,

@@ -54,6 +54,8 @@ struct State {
     /// The descriptor of a file that is being closed, until no operation is in flight.
     closing: RefCell<Option<Descriptor>>,
     options: OpenOptions,
+    /// The file has `O_DSYNC`, on a file system that is known to honour it.
+    syncs_each_write: bool,
     alignment: Cell<Alignment>,
     /// Set if the file is open for direct I/O.
     device: OnceCell<Rc<Device>>,
@@ -131,6 +133,7 @@ impl UringFile {
     pub(super) async fn new(core: Rc<ShardCore>, fd: Arc<OwnedFd>, options: OpenOptions) -> io::Result<Self> {
         let state = Rc::new(State {
             core,
+            syncs_each_write: options.is_synchronous() && samestep_os_files::honours_dsync(&fd),
             fd: RefCell::new(Some(Descriptor::shared(fd))),
             closing: RefCell::default(),
             options,
@@ -255,6 +258,11 @@ impl UringFile {
     ) -> io::Result<u64> {
         let state = Rc::clone(&self.state);
         let fd = charge_error(state.writable_fd().map(|fd| fd.for_thread())).await?;
+        let change = state.core.thread_changes.begin();
+        let job = move |fd: &OwnedFd| {
+            let _change = change;
+            job(fd)
+        };
         let set = state.writes.begin();
         state.op_started();
         let watch = Rc::new(());
@@ -678,7 +686,7 @@ impl File for UringFile {
             if let Some(error) = failure {
                 return (Err(error), buf);
             }
-            if state.options.is_synchronous() {
+            if state.syncs_each_write {
                 return file.write_all_at(buf, offset).await;
             }
             let Syncs { is_in_flight, is_contended, .. } = &state.syncs;
@@ -713,6 +721,10 @@ impl File for UringFile {
 
     fn poll_budget(&self, cx: &mut Context<'_>) -> Poll<()> {
         budget::poll_spend(cx)
+    }
+
+    fn is_exclusive(&self) -> bool {
+        self.state.fd().is_ok_and(|fd| samestep_os_files::is_exclusive(&*fd))
     }
 
     fn link_count(&self) -> Option<u64> {

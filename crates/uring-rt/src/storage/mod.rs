@@ -5,6 +5,7 @@ pub(crate) mod close;
 pub(crate) mod copy_range;
 mod file;
 pub(crate) mod immutable_file;
+mod lock;
 pub(crate) mod pending_writes;
 mod range_read;
 pub(crate) mod read_many;
@@ -23,8 +24,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use rustix::fs::{AtFlags, Dir, FlockOperation, Mode, OFlags, StatxFlags, statx};
-use rustix::process::{Pid, getpid};
+use rustix::fs::{AtFlags, Dir, Mode, OFlags, StatxFlags, statx};
 use samestep_provider_traits::{
     Access, Creation, DirEntry, FileKind, Metadata, NewEntry, OpenOptions, Space, StorageProvider,
     relative_path,
@@ -32,6 +32,7 @@ use samestep_provider_traits::{
 
 pub use file::UringFile;
 pub use immutable_file::{ImmutableFile, ImmutableWriter};
+pub use lock::UringLock;
 pub use range_read::ReadView;
 pub use read_many::{Merging, ReadMany};
 pub use stream::{StreamReader, StreamWriter, Streaming};
@@ -81,14 +82,6 @@ use crate::sys::{
 pub struct UringStorage {
     core: Rc<ShardCore>,
     root: Rc<Descriptor>,
-}
-
-/// An exclusive lock on a file, from [`StorageProvider::lock`]. Dropping this value releases the lock.
-#[derive(Debug)]
-pub struct UringLock {
-    fd: OwnedFd,
-    /// The process that took the lock. A forked child shares the lock, and must not release it.
-    pid: Pid,
 }
 
 impl UringStorage {
@@ -225,7 +218,12 @@ impl UringStorage {
             Err(error) if error.kind() == ErrorKind::AlreadyExists && options.creation() != Creation::New => {
             }
             Err(error) if error.kind() == ErrorKind::Unsupported => {
-                self.on_thread(move |root| remove_if_empty(root, &path)).await?;
+                let change = self.core.thread_changes.begin();
+                let removal = self.on_thread(move |root| {
+                    let _change = change;
+                    remove_if_empty(root, &path)
+                });
+                removal.await?;
                 return Err(error);
             }
             outcome => return outcome,
@@ -406,24 +404,6 @@ impl UringStorage {
     pub fn alloc_dma(&self, len: usize) -> DmaBuffer {
         self.core().alloc_dma(len)
     }
-
-    fn open_and_lock(
-        &self,
-        path: &Path,
-        flags: OFlags,
-    ) -> impl Future<Output = io::Result<UringLock>> + use<> {
-        let (storage, path) = (self.clone(), c_path(path));
-        async move {
-            let path = charge_error(path).await?;
-            let lock = storage.on_thread(move |root| {
-                let flags = flags | OFlags::CLOEXEC;
-                let fd = rustix::fs::openat(root, &path, flags, Mode::from_raw_mode(NEW_FILE_MODE))?;
-                rustix::fs::flock(&fd, FlockOperation::NonBlockingLockExclusive)?;
-                Ok(UringLock { fd, pid: getpid() })
-            });
-            lock.await
-        }
-    }
 }
 
 impl fmt::Debug for UringStorage {
@@ -463,16 +443,6 @@ fn open_flags(options: OpenOptions) -> OFlags {
     let dsync =
         OFlags::from_bits_retain(if options.is_synchronous() { libc::O_DSYNC.cast_unsigned() } else { 0 });
     access | creation | direct | append | dsync | OFlags::CLOEXEC
-}
-
-impl Drop for UringLock {
-    /// Unlocks explicitly. Otherwise the lock would last until the last copy of the descriptor is closed, and a child
-    /// process that this program is starting holds copies until its `exec`.
-    fn drop(&mut self) {
-        if self.pid == getpid() {
-            let _unlocked = rustix::fs::flock(&self.fd, FlockOperation::Unlock);
-        }
-    }
 }
 
 fn remove_if_empty(root: &OwnedFd, path: &CString) -> io::Result<()> {

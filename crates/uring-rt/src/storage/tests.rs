@@ -16,7 +16,7 @@ fn duplicated_descriptors_do_not_keep_a_lock() {
     runtime.block_on(async move {
         let take = || world.storage().lock(Path::new("LOCK"));
         let lock = take().await.unwrap();
-        let _copy = lock.fd.try_clone().unwrap();
+        let _copy = lock.lock.fence().unwrap().file().try_clone().unwrap();
         assert_eq!(take().await.map(drop).unwrap_err().kind(), ErrorKind::WouldBlock);
         drop(lock);
         take().await.unwrap();

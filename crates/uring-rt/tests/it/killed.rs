@@ -1,4 +1,4 @@
-//! The addresses that a killed process leaves in use.
+//! The addresses and locks that a killed process leaves in use.
 
 use std::future::pending;
 use std::io::{self, BufRead, BufReader, ErrorKind};
@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use samestep_provider_traits::{
-    NetworkProvider, Providers, TaskProvider, TcpListener, TimeProvider, UdpSocket,
+    File, NetworkProvider, Providers, StorageProvider, TaskProvider, TcpListener, TimeProvider, UdpSocket,
 };
 use samestep_test_support::{HANG_TIMEOUT, kernel, require, size};
 
@@ -62,6 +62,51 @@ fn bind_retries_an_address_in_use_for_a_second() {
         world.task().yield_now().await;
         listener.close().await.unwrap();
         assert_eq!(again.await.unwrap().local_addr().unwrap(), address);
+    });
+}
+
+/// The ring of a killed process keeps the lock's fence for some milliseconds.
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the test passes a directory to its own child process")]
+fn restarted_process_gets_its_lock_at_the_first_try() {
+    const TEST: &str = "killed::restarted_process_gets_its_lock_at_the_first_try";
+    require!(kernel::io_uring());
+    let runtime = Machine::Ring.runtime();
+    let lock = |root: &std::path::Path| {
+        runtime.block_on(runtime.providers(root, 7).unwrap().storage().lock("LOCK".as_ref()))
+    };
+    if let Some(root) = std::env::var_os(HOLDS) {
+        let _held = lock(root.as_ref()).unwrap();
+        println!("\nholds");
+        runtime.block_on(pending::<()>());
+    }
+    let root = tempfile::tempdir().unwrap();
+    let mut holds = Command::new(std::env::current_exe().unwrap());
+    holds.args(["--exact", TEST, "--nocapture"]).env(HOLDS, root.path()).stdout(Stdio::piped());
+    let mut process = Killed(holds.spawn().unwrap());
+    assert!(BufReader::new(process.0.stdout.take().unwrap()).lines().any(|line| line.unwrap() == "holds"));
+    assert_eq!(lock(root.path()).unwrap_err().kind(), ErrorKind::WouldBlock);
+    drop(process);
+    lock(root.path()).unwrap();
+}
+
+/// A write to a full pipe stays in flight until the test reads.
+#[test]
+fn the_next_holder_of_a_lock_waits_for_a_write_in_flight() {
+    require!(kernel::io_uring());
+    Machine::Ring.world(|world| async move {
+        let lock = || world.storage().lock("LOCK".as_ref());
+        let (mut reader, writer) = io::pipe().unwrap();
+        let (held, pipe) = (lock().await.unwrap(), world.storage().file_from(writer).await.unwrap());
+        let capacity = pipe.write_at(vec![0; 4 << 20], 0).await.0.unwrap();
+        let write = world.task().spawn("write", pipe.write_at(vec![0; 1], 0));
+        world.task().yield_now().await;
+        drop(held);
+        let mut successor = Box::pin(lock());
+        assert!(world.time().timeout(Duration::from_millis(30), &mut successor).await.is_err());
+        io::Read::read_exact(&mut reader, &mut vec![0; capacity]).unwrap();
+        successor.await.unwrap();
+        write.await.unwrap().0.unwrap();
     });
 }
 

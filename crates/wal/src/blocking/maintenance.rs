@@ -20,6 +20,16 @@ impl<D: Disk> Wal<D> {
     ///
     /// By default, the removal is durable when the call returns. [`CommitPolicy`](crate::CommitPolicy) can change that.
     ///
+    /// ```
+    /// # use samestep_wal::*;
+    /// # let dir = tempfile::tempdir()?;
+    /// # let (wal, _) = Wal::open_or_create(dir.path())?;
+    /// wal.append_batch(&["a".into(), "b".into(), "c".into()])?;
+    /// wal.truncate_suffix(Index::new(2))?;
+    /// assert_eq!(wal.append(b"new b")?, Index::new(2));
+    /// # Ok::<_, Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// See [`TruncateError`].
@@ -44,6 +54,16 @@ impl<D: Disk> Wal<D> {
     /// deleted.
     ///
     /// This works on [a full disk](crate::guide::durability#a-full-disk), too.
+    ///
+    /// ```
+    /// # use samestep_wal::*;
+    /// # let dir = tempfile::tempdir()?;
+    /// # let (wal, _) = Wal::open_or_create(dir.path())?;
+    /// wal.append_batch(&["a".into(), "b".into(), "c".into()])?;
+    /// wal.prune_through(Index::new(2))?;
+    /// assert_eq!(wal.first_index(), Some(Index::new(3)));
+    /// # Ok::<_, Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

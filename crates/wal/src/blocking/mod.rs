@@ -25,24 +25,6 @@ use crate::record::NewRecord;
 use crate::recovery::Opening;
 use crate::recovery::report::RecoveryReport;
 
-pub(crate) mod background;
-pub(crate) mod clock;
-pub(crate) mod closing;
-pub(crate) mod group;
-pub(crate) mod group_commit;
-mod maintenance;
-#[expect(unsafe_code, reason = "only the caller can ensure that mapped files do not change")]
-pub(crate) mod mmap;
-pub(crate) mod parallel_replay;
-pub(crate) mod preallocate;
-pub(crate) mod read_only;
-mod reader;
-mod reads;
-pub(crate) mod streak;
-pub(crate) mod sync;
-pub(crate) mod ticket;
-pub(crate) mod truncation_chain;
-
 pub use reader::Reader;
 pub use reads::Follower;
 pub(crate) use reads::verify_whole;
@@ -90,6 +72,15 @@ impl Wal {
     ///
     /// A log on a full disk can also be opened, to read and prune it. The bytes of a torn write are then overwritten,
     /// instead of being kept in the old segment.
+    ///
+    /// ```
+    /// # use samestep_wal::*;
+    /// # let dir = tempfile::tempdir()?;
+    /// let options = Options::default().new_log_id(LogId::random()?).segment_bytes(16 << 20);
+    /// let (wal, report) = Wal::open(dir.path(), options)?;
+    /// assert_eq!((report.outcome, wal.next_index()), (OpenOutcome::Created, Index::new(1)));
+    /// # Ok::<_, Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -179,6 +170,15 @@ impl<D: Disk> Wal<D> {
     ///
     /// By default, the record is durable when the call returns. [`CommitPolicy`] can change that.
     ///
+    /// ```
+    /// # use samestep_wal::*;
+    /// # let dir = tempfile::tempdir()?;
+    /// # let (wal, _) = Wal::open_or_create(dir.path())?;
+    /// let index = wal.append(b"set a 1")?;
+    /// assert_eq!(wal.read(index)?.payload, "set a 1");
+    /// # Ok::<_, Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// See [`AppendError`]. After an error, the record is not part of the open log.
@@ -190,6 +190,15 @@ impl<D: Disk> Wal<D> {
     /// it.
     ///
     /// By default, the batch is durable when the call returns. [`CommitPolicy`] can change that.
+    ///
+    /// ```
+    /// # use samestep_wal::*;
+    /// # let dir = tempfile::tempdir()?;
+    /// # let (wal, _) = Wal::open_or_create(dir.path())?;
+    /// let first = wal.append_batch(&["debit a".into(), "credit b".into()])?;
+    /// assert_eq!((first.get(), wal.next_index().get()), (1, 3));
+    /// # Ok::<_, Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -237,6 +246,16 @@ impl<D: Disk> Wal<D> {
     ///
     /// By default, the record is durable when the call returns. [`CommitPolicy`] can change that.
     ///
+    /// ```
+    /// # use samestep_wal::*;
+    /// # let dir = tempfile::tempdir()?;
+    /// # let (wal, _) = Wal::open_or_create(dir.path())?;
+    /// let vote = StateRecord { index: Index::new(0), aux: 7, payload: b"node 2".to_vec() };
+    /// wal.put_state(1, &vote)?;
+    /// assert_eq!(wal.state(1), Some(vote));
+    /// # Ok::<_, Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// See [`AppendError`]. After an error, the slot keeps its old record.
@@ -247,6 +266,17 @@ impl<D: Disk> Wal<D> {
     /// Makes all changes durable whose calls have returned `Ok`, through any handle. If
     /// [a full disk](crate::guide::durability#tickets) has removed the record of a ticket that has not returned that
     /// error, the call fails once.
+    ///
+    /// ```
+    /// # use samestep_wal::*;
+    /// # let dir = tempfile::tempdir()?;
+    /// let options = Options::create(LogId::random()?).commit(CommitPolicy::NoSync);
+    /// let (wal, _) = Wal::open(dir.path(), options)?;
+    /// let index = wal.append(b"set a 1")?;
+    /// wal.sync()?;
+    /// assert_eq!(wal.durable_index(), Some(index));
+    /// # Ok::<_, Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -433,3 +463,22 @@ impl<D: Disk> Wal<D> {
         self.inner.reads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
+
+// These follow the constructors, so that rustdoc lists those first.
+pub(crate) mod background;
+pub(crate) mod clock;
+pub(crate) mod closing;
+pub(crate) mod group;
+pub(crate) mod group_commit;
+mod maintenance;
+#[expect(unsafe_code, reason = "only the caller can ensure that mapped files do not change")]
+pub(crate) mod mmap;
+pub(crate) mod parallel_replay;
+pub(crate) mod preallocate;
+pub(crate) mod read_only;
+mod reader;
+mod reads;
+pub(crate) mod streak;
+pub(crate) mod sync;
+pub(crate) mod ticket;
+pub(crate) mod truncation_chain;

@@ -49,21 +49,18 @@ pub(super) fn aligned_zeros(zeros: &mut Vec<u8>) -> usize {
     zeros.as_ptr().addr().wrapping_neg() % BLOCK_BYTES
 }
 
-/// Returns the length of a pruned file if it may be overwritten. `space` is that of its disk.
-pub(super) fn check_free(
-    file: &Metadata,
-    is_regular: bool,
-    has_reader: bool,
-    space: Space,
-) -> io::Result<u64> {
+/// Fails if the disk with `space` is too full to keep a pruned file of `len` bytes beside `kept` others.
+pub(super) fn check_space(len: u64, kept: u64, space: Space) -> io::Result<u64> {
     // The user may have pruned to make space for other files. A file system without a limit reports no size.
-    if space.total > 0 && space.available < file.len.saturating_mul(2) {
-        return Err(io::ErrorKind::StorageFull.into());
-    }
-    // A mapped segment is read-only, and its mapping can outlive the log.
+    let is_scarce = space.total > 0 && space.available < len.saturating_mul(kept + 2);
+    if is_scarce { Err(io::ErrorKind::StorageFull.into()) } else { Ok(len) }
+}
+
+/// Fails unless a pruned file may be overwritten. `is_exclusive`: no other descriptor or mapping has it.
+pub(super) fn check_unused(file: &Metadata, is_exclusive: bool) -> io::Result<()> {
     let is_writable = file.mode.is_none_or(|mode| mode & 0o200 != 0);
-    let is_unused = is_regular && is_writable && file.links == Some(1) && !has_reader;
-    if is_unused { Ok(file.len) } else { Err(io::ErrorKind::ResourceBusy.into()) }
+    let is_unused = is_writable && file.links == Some(1) && is_exclusive;
+    if is_unused { Ok(()) } else { Err(io::ErrorKind::ResourceBusy.into()) }
 }
 
 /// Maximum size of one write of zeros.
@@ -71,14 +68,13 @@ pub(super) const ZEROS_BYTES: u64 = 1 << 20;
 
 #[cfg(test)]
 mod tests {
-    use samestep_provider_traits::{FileKind, Metadata, Space};
+    use samestep_provider_traits::Space;
 
     #[test]
     fn no_file_is_kept_on_a_nearly_full_disk() {
-        let mut file = Metadata::new(FileKind::File, 100);
-        file.links = Some(1);
-        let spaces = [Space::new(900, 199), Space::new(900, 200), Space::new(0, 0)];
-        let kept = spaces.map(|space| super::check_free(&file, true, false, space).ok());
-        assert_eq!(kept, [None, Some(100), Some(100)]);
+        let cases = [(0, 900, 199), (0, 900, 200), (3, 900, 499), (3, 900, 500), (0, 0, 0)];
+        let are_kept =
+            cases.map(|(kept, total, free)| super::check_space(100, kept, Space::new(total, free)).is_ok());
+        assert_eq!(are_kept, [false, true, false, true, true]);
     }
 }

@@ -40,14 +40,17 @@ impl Directory {
         })
     }
 
-    /// Opens an existing file for writes that bypass the page cache, and that return only when they are durable.
-    pub(crate) fn open_direct(&self, name: &str) -> io::Result<File> {
+    /// Opens an existing file for writes that bypass the page cache. If `syncs`, they return only when they are durable.
+    pub(crate) fn open_direct(&self, name: &str, syncs: bool) -> io::Result<File> {
         // `OFlags::DSYNC` has the bits of `O_SYNC` in some backends of rustix, which would also sync the file's times.
         #[cfg(all(target_os = "linux", any(target_arch = "x86_64", target_arch = "aarch64")))]
-        return self.open_with(name, OFlags::RDWR | OFlags::DIRECT | OFlags::from_bits_retain(0o10000));
+        return self.open_with(
+            name,
+            OFlags::RDWR | OFlags::DIRECT | OFlags::from_bits_retain(u32::from(syncs) << 12),
+        );
         #[cfg(not(all(target_os = "linux", any(target_arch = "x86_64", target_arch = "aarch64"))))]
         {
-            let _ = (self, name);
+            let _ = (self, name, syncs);
             Err(io::ErrorKind::Unsupported.into())
         }
     }
@@ -144,7 +147,8 @@ pub(crate) struct DirectoryLock {
 }
 
 impl DirectoryLock {
-    /// Locks the directory. If it is locked, fails at once with [`io::ErrorKind::WouldBlock`].
+    /// Locks the directory. If it is locked, fails at once with [`io::ErrorKind::WouldBlock`]. Otherwise, waits for the
+    /// writes that a log on a storage provider has left in flight. The writes of this driver end before its lock does.
     pub(crate) fn take(directory: &Directory, name: &str) -> io::Result<Self> {
         let file = directory.open_or_create(name)?;
         take(&file)?;
@@ -225,7 +229,7 @@ pub fn is_in_use(dir: &Path) -> io::Result<bool> {
 
 fn take(file: &File) -> io::Result<()> {
     match file.try_lock() {
-        Ok(()) => Ok(()),
+        Ok(()) => samestep_os_files::wait_for_fence(file),
         Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
         Err(TryLockError::Error(error)) => Err(error),
     }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::task::Poll;
 
 use samestep_provider_traits::{File, IoBufMut, Metadata, NewEntry, OpenOptions, StorageProvider};
 
-use crate::disk::blocks::Direct;
+use crate::disk::blocks::{Direct, check_unused};
 use crate::disk::directory::PRIVATE_MODE;
 use crate::disk::links::NameCheck;
 use crate::disk::owner::OwnerProcess;
@@ -30,10 +30,6 @@ pub(crate) struct ProviderDisk<S: StorageProvider> {
     is_reader: bool,
     /// The locks on the file `LOCK` and on the directory.
     locks: Vec<S::Lock>,
-    /// Exists while this handle holds the locks.
-    locked: Option<Rc<()>>,
-    /// The log's `locked`. Once that is gone, another log may recycle the files that a reader has open.
-    lock_of_log: Weak<()>,
     owner: OwnerProcess,
     is_read_only: bool,
     /// The log may be created, so the directory may be empty.
@@ -75,8 +71,6 @@ impl<S: StorageProvider> ProviderDisk<S> {
             may_create: false,
             zeros: Vec::new(),
             refuses_direct: false,
-            locked: None,
-            lock_of_log: Weak::new(),
         }
     }
 
@@ -88,7 +82,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
     /// Another handle to the same directory, without open files and without the lock.
     pub(crate) fn reader(&self) -> Self {
         let disk = Self::of(self.storage.clone(), self.dir.clone(), self.owner, Rc::clone(&self.shared));
-        Self { is_reader: true, is_read_only: true, lock_of_log: Weak::clone(&self.lock_of_log), ..disk }
+        Self { is_reader: true, is_read_only: true, ..disk }
     }
 
     /// The first step of each public call, which may end without any I/O. Yields once if the task's budget is spent.
@@ -129,12 +123,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
         }
         match op {
             Op::ReadAt { file, offset, buf } => {
-                let (buf, mut outcome) = self.read_at(file, offset, buf).await;
-                if self.is_reader && self.lock_of_log.strong_count() == 0 {
-                    let missing = self.storage.look_up(&self.path(file)).await.err();
-                    outcome =
-                        missing.filter(|error| error.kind() == io::ErrorKind::NotFound).map_or(outcome, Err);
-                }
+                let (buf, outcome) = self.read_at(file, offset, buf).await;
                 (Op::ReadAt { file, offset, buf }, outcome)
             }
             Op::WriteAt { file, offset, buf } => {
@@ -210,7 +199,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
                 outcome => outcome,
             },
             Op::Create { file } => self.open(*file, OpenOptions::read_write().create_empty()).await,
-            Op::WriteZeros { file, len, may_be_hole: true } | Op::SetLen { file, len } => {
+            Op::SetLen { file, len } => {
                 // A failed call may still have shortened the file.
                 self.expect_len(*file, 0);
                 self.file(*file)?.set_len(*len).await?;
@@ -223,12 +212,12 @@ impl<S: StorageProvider> ProviderDisk<S> {
             Op::FillZeros { file, offset, len } => {
                 self.fill_zeros(*file, *offset..offset + len).await.map(|()| 0)
             }
-            Op::Allocate { file, len } => {
+            Op::Allocate { file, len } | Op::WriteZeros { file, len, may_be_hole: true } => {
                 self.file(*file)?.allocate(*len).await?;
                 self.expect_len(*file, *len);
                 Ok(0)
             }
-            Op::Recycle { id } => self.recycle(*id).await,
+            Op::Recycle { id, kept } => self.recycle(*id, *kept).await,
             Op::Rename { from, to } => self.rename(*from, *to).await.map(|()| 0),
             Op::SyncData { file } => {
                 self.file(*file)?.sync_data().await?;
@@ -239,7 +228,6 @@ impl<S: StorageProvider> ProviderDisk<S> {
                 self.storage.remove(&self.path(*file)).await.map(|()| 0)
             }
             Op::Close { file: FileName::Lock } => {
-                self.locked = None;
                 self.locks.clear();
                 Ok(0)
             }
@@ -288,7 +276,6 @@ impl<S: StorageProvider> ProviderDisk<S> {
             // Some network file systems cannot lock directories. There, only `LOCK` protects the log.
             outcome => outcome.ok().flatten(),
         };
-        self.lock_of_log = Rc::downgrade(self.locked.insert(Rc::new(())));
         self.locks = [of_file].into_iter().chain(of_directory).collect();
         Ok(())
     }
@@ -329,6 +316,9 @@ impl<S: StorageProvider> ProviderDisk<S> {
     async fn open(&mut self, file: FileName, options: OpenOptions) -> io::Result<u64> {
         let path = self.path(file);
         let (handle, found) = open_file(self.storage.clone(), path.clone(), options).await?;
+        if matches!(file, FileName::Free(_)) {
+            check_unused(&found, handle.is_exclusive())?;
+        }
         let check = NameCheck::new(&found, &self.storage.look_up(&path).await);
         self.files
             .insert(file, Handle { file: handle, role: Role::Checked(path, check), direct: Direct::Untried });

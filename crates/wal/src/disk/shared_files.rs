@@ -35,11 +35,6 @@ impl<F: Clone> SharedFiles<F> {
         Self(RefCell::default())
     }
 
-    /// Whether a reader has `file` open, or is opening it.
-    pub(super) fn has(&self, file: FileName) -> bool {
-        self.0.borrow().get(&file).is_some_and(|shared| shared.strong_count() > 0)
-    }
-
     /// Returns the entry of `file`. If there is none, or its open has failed, the new entry uses `open`.
     pub(super) fn join<O>(&self, file: FileName, open: impl FnOnce() -> O) -> Rc<SharedFile<F>>
     where

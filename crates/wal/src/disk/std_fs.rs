@@ -7,7 +7,6 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Component, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use bytes::Bytes;
@@ -31,12 +30,13 @@ mod blocks;
 /// Durability relies on the kernel. When `fdatasync` returns, the file's data and length must be on the medium. When
 /// `fsync` of a directory returns, the names of its files must be on the medium, too.
 ///
-/// On Linux, durable groups are written with `O_DIRECT` and `O_DSYNC`, if the file system accepts that. A [`Disk`] that
-/// wraps this one gets plain writes and syncs, and its log recycles no files.
+/// On Linux, durable groups are written with `O_DIRECT`, if the file system accepts that. They have `O_DSYNC` on file
+/// systems that are known to honour it, and are followed by `fdatasync` on others. A [`Disk`] that wraps this one gets
+/// plain writes and syncs, and its log recycles no files.
 #[derive(Debug)]
 pub struct StdDisk {
     directory: LazyDirectory,
-    lock: Option<Lock>,
+    lock: Option<DirectoryLock>,
     files: BTreeMap<FileName, Handle>,
     shared: Arc<Shared>,
     /// [`Disk::reader`] has created this handle.
@@ -55,20 +55,6 @@ struct Shared {
     maps: Maps,
     /// The segments that readers have open. All readers of a segment use one descriptor.
     segments: Mutex<BTreeMap<SegmentId, Weak<File>>>,
-    /// The log holds its lock. Otherwise another one may recycle the files that these readers have open.
-    is_locked: AtomicBool,
-}
-
-#[derive(Debug)]
-struct Lock {
-    shared: Arc<Shared>,
-    _lock: DirectoryLock,
-}
-
-impl Drop for Lock {
-    fn drop(&mut self) {
-        self.shared.is_locked.store(false, Ordering::SeqCst);
-    }
 }
 
 #[derive(Debug)]
@@ -77,7 +63,8 @@ struct Handle {
     is_writable: bool,
     /// `None` for a file that a reader has opened, which is never synced.
     name: Option<(CString, NameCheck)>,
-    direct: Direct<File>,
+    /// With the descriptor, whether its writes include their sync.
+    direct: Direct<(File, bool)>,
 }
 
 impl Handle {
@@ -186,8 +173,7 @@ impl StdDisk {
         }
         let lock = DirectoryLock::take(directory, &FileName::Lock.to_string())?;
         directory.check_writable()?;
-        self.shared.is_locked.store(true, Ordering::SeqCst);
-        self.lock = Some(Lock { shared: Arc::clone(&self.shared), _lock: lock });
+        self.lock = Some(lock);
         Ok(0)
     }
 
@@ -203,6 +189,9 @@ impl StdDisk {
             }
             outcome => (outcome?, true),
         };
+        if matches!(file, FileName::Free(_)) {
+            blocks::check_reusable(&opened)?;
+        }
         let (len, handle) = if self.lock.is_some() {
             let handle = Handle::checked(directory, name, opened, is_writable)?;
             (handle.name.as_ref().map_or(0, |(_, check)| check.len_min), handle)
@@ -305,17 +294,11 @@ impl Disk for StdDisk {
             }
             Op::Open { file } => self.open(*file),
             Op::Create { file } => self.create(*file),
-            Op::ReadAt { file, offset, buf } => {
-                let read = self.read_at(*file, *offset, buf)?;
-                if self.is_reader && !self.shared.is_locked.load(Ordering::SeqCst) {
-                    self.directory.get()?.check_exists(&file.to_string())?;
-                }
-                Ok(read)
-            }
+            Op::ReadAt { file, offset, buf } => self.read_at(*file, *offset, buf),
             Op::WriteAt { file, offset, buf } => {
                 self.file_to_write(*file)?.write_all_at(buf, *offset).map(|()| buf.len() as u64)
             }
-            Op::WriteZeros { file, len, may_be_hole: true } | Op::SetLen { file, len } => {
+            Op::SetLen { file, len } => {
                 // A failed call may still have shortened the file.
                 self.expect_len(*file, 0);
                 self.file_to_write(*file)?.set_len(*len)?;
@@ -333,8 +316,10 @@ impl Disk for StdDisk {
             Op::FillZeros { file, offset, len } => {
                 self.fill_zeros(*file, *offset..*offset + *len).map(|()| 0)
             }
-            Op::Allocate { file, len } => self.allocate(*file, *len).map(|()| 0),
-            Op::Recycle { id } => self.recycle(*id),
+            Op::Allocate { file, len } | Op::WriteZeros { file, len, may_be_hole: true } => {
+                self.allocate(*file, *len).map(|()| 0)
+            }
+            Op::Recycle { id, kept } => self.recycle(*id, *kept),
             Op::Rename { from, to } => self.rename(*from, *to).map(|()| 0),
             Op::SyncData { file } => self.sync_data(*file).map(|()| 0),
             Op::Remove { file } => {

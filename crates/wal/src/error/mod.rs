@@ -25,6 +25,8 @@ pub enum OpenError {
     #[error("there is no log in the directory: check the path, or create a log with `Wal::open_or_create`")]
     NotFound,
     /// The log is open in another process, or through another handle in this one. Try again when it is closed.
+    ///
+    /// If that log has ended but its disk still performs one of its writes, opening first waits up to 10 s for the write.
     #[error("the log is already open, in another process or through another handle: close it there first")]
     Locked,
     /// A file does not belong to the log that [`Options::log_id`](crate::Options::log_id) names, or the directory has

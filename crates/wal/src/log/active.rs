@@ -2,7 +2,7 @@
 
 use samestep_replay_traits::Index;
 
-use crate::format::frame::FrameKey;
+use crate::format::frame::{FrameKey, STAMP_BYTES};
 use crate::id::{LogId, Lsn, SegmentId};
 use crate::log::MARK_BYTES;
 use crate::read::segment_index::SegmentIndex;
@@ -36,6 +36,8 @@ pub(crate) struct Active {
     pub(crate) ends_with_mark: bool,
     /// If above `end`, the length to which sealing truncates the file. It keeps dropped bytes as evidence.
     pub(crate) keep_until: u64,
+    /// The segment has the flag of a recycled one, so each group gets an end stamp.
+    pub(crate) is_recycled: bool,
     /// If above `end`, bytes of a pruned segment may lie between the two.
     pub(crate) stale_end: u64,
 }
@@ -67,6 +69,7 @@ impl Active {
             appends: 0,
             ends_with_mark: false,
             keep_until: 0,
+            is_recycled: false,
             stale_end: 0,
         }
     }
@@ -85,6 +88,16 @@ impl Active {
     #[inline]
     pub(super) fn fits(&self, bytes: u64) -> bool {
         self.end + bytes + MARK_BYTES <= self.capacity
+    }
+
+    /// The end stamp of the open group. The space of the closing mark has room for it, and that mark needs none.
+    pub(super) fn stamp(&self) -> Option<[u8; 8]> {
+        (self.is_recycled && !self.ends_with_mark).then(|| self.key.stamp(self.end))
+    }
+
+    /// The end of the write of a group that ends at `end`.
+    pub(super) fn stamped(&self, end: u64) -> u64 {
+        if self.is_recycled { self.capacity.min(end + STAMP_BYTES) } else { end }
     }
 
     #[inline]

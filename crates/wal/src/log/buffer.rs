@@ -79,23 +79,25 @@ impl WriteBuffer {
 
     /// Whether the open group, which begins at the written end of `active`, can be written as whole blocks.
     pub(super) fn has_blocks(&self, active: &Active) -> bool {
-        let fits = active.end.next_multiple_of(BLOCK_END) <= active.capacity;
+        let fits = active.stamped(active.end).next_multiple_of(BLOCK_END) <= active.capacity;
         self.advise.is_some() && to_u64(self.lead) == active.written % BLOCK_END && fits
     }
 
-    /// Takes the frames of the open group, which end at the offset `end`, and opens an empty group.
-    pub(super) fn take(&mut self, end: u64) -> Vec<u8> {
+    /// Takes the frames of the open group of `active` with their stamp, and opens an empty group.
+    pub(super) fn take(&mut self, active: &Active) -> Vec<u8> {
         let start = self.start;
-        let mut taken = self.swap(end);
+        let mut taken = self.swap(active.end);
         taken.drain(..start);
+        taken.extend(active.stamp().iter().flatten());
         taken
     }
 
     /// Like [`Self::take`], but with the lead, and with zeros up to the end of the last block. Also returns the position
     /// of the first block.
-    pub(super) fn take_blocks(&mut self, end: u64) -> (Vec<u8>, usize) {
+    pub(super) fn take_blocks(&mut self, active: &Active) -> (Vec<u8>, usize) {
         let first = self.start - self.lead;
-        let mut taken = self.swap(end);
+        let mut taken = self.swap(active.end);
+        taken.extend(active.stamp().iter().flatten());
         let padding = (taken.len() - first).wrapping_neg() % BLOCK_BYTES;
         taken.extend_from_slice(&[0; BLOCK_BYTES][..padding]);
         (taken, first)

@@ -31,6 +31,7 @@ mod next_op;
 mod pending;
 pub(crate) mod range;
 mod removals;
+mod reserve;
 mod retention;
 mod rotation;
 mod spans;
@@ -48,7 +49,7 @@ use commit::requests::CommitRequests;
 use health::Health;
 use next_op::InFlight;
 use pending::{MetaFile, PendingOps, Rewrite};
-use removals::FREE_FILES_MAX;
+use reserve::Reserve;
 use retention::Retention;
 pub(crate) use rotation::{InPlace, Relocated, RotationRequest};
 use rotation::{Rotator, Spare};
@@ -78,7 +79,7 @@ pub struct Log {
     spare: Spare,
     /// Number of further segments that may be recycled files. It depends only on the calls, and not on the disk or on
     /// readers, so that equal calls leave equal bytes.
-    recycled_left: u8,
+    recycled_left: usize,
     /// Set if the driver has block operations, and the policy is durable on return.
     tail: Option<TailCache>,
     /// The size of recent groups, smoothed.
@@ -94,6 +95,8 @@ impl Log {
     pub(crate) fn new(options: Options, start: Start) -> Self {
         let meta = MetaFile::new(start.meta_next_sequence, start.meta_file_exists, start.meta_durable);
         let mut pending_ops = PendingOps::new(meta);
+        pending_ops.remove_first(start.free);
+        pending_ops.reserve = Reserve::new(start.has_reserve);
         pending_ops.rewrite(start.rewrites);
         pending_ops.discard(start.discard);
         pending_ops.removals.add(start.removals);
@@ -154,12 +157,13 @@ impl Log {
             return Ok(());
         }
         let removals = self.retention.prune(first, self.active.id);
+        let free_max = removals::free_files_max(removals.len() / 2, self.options.segment_bytes);
         if !removals.is_empty() && self.options.commit.is_durable_on_return() {
             // The next segment may be a file that is being filled with zeros.
-            self.recycled_left = FREE_FILES_MAX + 1;
+            self.recycled_left = self.recycled_left.max(free_max + 1);
         }
-        let recycles = self.has_block_ops();
-        self.pending_ops.removals.add_pruned(removals, recycles);
+        let free_max = if self.has_block_ops() { free_max } else { 0 };
+        self.pending_ops.removals.add_pruned(removals, free_max);
         self.pending_ops.set_meta_dirty(true);
         Ok(())
     }
@@ -436,6 +440,9 @@ pub(crate) struct Start {
     /// A segment file that was created but never activated.
     pub(crate) discard: Option<SegmentId>,
     pub(crate) removals: Vec<FileName>,
+    /// The free files of a log that was not closed.
+    pub(crate) free: Vec<FileName>,
+    pub(crate) has_reserve: bool,
     /// Sealed segments that still have stale bytes, with their right lengths.
     pub(crate) trims: Vec<(SegmentId, u64)>,
     pub(crate) meta_next_sequence: u64,

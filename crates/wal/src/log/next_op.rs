@@ -1,7 +1,7 @@
 //! The order of operations: chooses the next one, and applies its outcome to the log.
 //!
-//! Pending operations come first. They rewrite the data that recovery accepted, write zeros over the traces of a failed
-//! write, remove a half-made segment, and write `wal.meta`. Then come the open group, its sync and a rotation. Optional
+//! Pending operations come first. They free space, remove a half-made segment, rewrite the data that recovery accepted,
+//! write zeros over the traces of a failed write, and write `wal.meta`. Then come the open group, its sync and a rotation. Optional
 //! work comes between two groups, and last.
 
 use std::io;
@@ -47,6 +47,8 @@ pub(super) enum InFlight {
     Rotate,
     /// Preallocates the next segment. A failure does not concern the log.
     Spare,
+    /// Secures the reserve. A failure does not concern the log.
+    Reserve,
     /// Its outcome does not matter.
     Optional,
 }
@@ -63,7 +65,8 @@ impl Log {
             // Written bytes can still be made durable, and a caller may wait for that.
             self.next_sync()?
         } else if self.pending_ops.are_pending() {
-            self.pending_ops.next_op(&self.meta(), self.active.id)
+            let meta = self.meta();
+            self.pending_ops.next_op(&meta, self.active.id)
         } else {
             self.next_work()?
         };
@@ -106,6 +109,10 @@ impl Log {
         let in_flight = self.in_flight.take().expect("`handle_completion` needs an operation in flight");
         if in_flight == InFlight::Spare {
             self.handle_spare_completion(&outcome);
+            return Ok(());
+        }
+        if in_flight == InFlight::Reserve {
+            self.pending_ops.reserve.complete(outcome.is_ok());
             return Ok(());
         }
         if in_flight == InFlight::Recycle {
@@ -243,10 +250,10 @@ impl Log {
         let is_durable =
             self.commits.wants_durable_write(&self.active) && self.buffer.has_blocks(&self.active);
         let op = if is_durable {
-            let (buf, start) = self.buffer.take_blocks(end);
+            let (buf, start) = self.buffer.take_blocks(&self.active);
             Op::WriteBlocks { file, offset: offset - offset % BLOCK_END, buf, start }
         } else {
-            Op::WriteAt { file, offset, buf: self.buffer.take(end) }
+            Op::WriteAt { file, offset, buf: self.buffer.take(&self.active) }
         };
         self.undo.start_write();
         self.group_bytes_mean = (3 * self.group_bytes_mean + end - offset) / 4;
@@ -333,7 +340,11 @@ impl Log {
         }
         let failure = if cause.is_no_space() { Failure::NoSpace } else { Failure::Refused };
         if cause.is_no_space() {
+            let may_retry = self.pending_ops.free_space_for(in_flight, self.reserve_bytes());
             self.pending_ops.removals.handle_no_space();
+            if may_retry {
+                return Ok(());
+            }
         }
         if matches!(in_flight, InFlight::Remove | InFlight::RemoveSync) {
             self.pending_ops.removals.is_stalled = true;
@@ -343,7 +354,7 @@ impl Log {
         match in_flight {
             InFlight::WriteGroup { end, .. } => {
                 let (buf, frames) = self.frames_of(op, end);
-                self.pending_ops.scrub(self.active.written..end);
+                self.pending_ops.scrub(self.active.written..self.active.stamped(end));
                 self.buffer.restore(&buf[frames]);
                 self.undo.cancel_write();
                 self.has_failed_write = true;

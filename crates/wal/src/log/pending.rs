@@ -9,16 +9,20 @@ use crate::format::{BLOCK_BYTES, Meta, to_usize};
 use crate::id::{Lsn, SegmentId};
 use crate::log::next_op::InFlight;
 use crate::log::removals::Removals;
+use crate::log::reserve::Reserve;
 use crate::op::{FileName, Op};
 
 /// Work that must be done before anything else is staged or acknowledged.
 #[derive(Debug)]
 pub(super) struct PendingOps {
+    /// Files that nothing reads, and whose space the other operations may need.
+    expendable: Vec<FileName>,
     rewrites: VecDeque<Rewrite>,
     scrub: Option<Scrub>,
     discard: Option<Discard>,
     meta: MetaFile,
     pub(super) removals: Removals,
+    pub(super) reserve: Reserve,
     /// Optional operations, whose outcome is ignored.
     optional: VecDeque<Op>,
     /// An operation failed for lack of space or another transient reason. It is tried again after the caller's next
@@ -93,14 +97,38 @@ pub(super) struct MetaFile {
 impl PendingOps {
     pub(super) fn new(meta: MetaFile) -> Self {
         Self {
+            expendable: Vec::new(),
             rewrites: VecDeque::new(),
             scrub: None,
             discard: None,
             meta,
             removals: Removals::default(),
+            reserve: Reserve::default(),
             optional: VecDeque::new(),
             is_stalled: false,
         }
+    }
+
+    /// Removes `files` before any other operation.
+    pub(super) fn remove_first(&mut self, files: impl IntoIterator<Item = FileName>) {
+        self.expendable.extend(files);
+    }
+
+    /// Gives up the free files, or else the reserve of `reserve_bytes`, if an open or a prune depends on the operation
+    /// that has found the disk full. Returns whether that operation follows again.
+    pub(super) fn free_space_for(&mut self, in_flight: InFlight, reserve_bytes: u64) -> bool {
+        let is_vital = match in_flight {
+            InFlight::Rewrite => !matches!(self.rewrites.front(), Some(Rewrite::Zeros { .. })),
+            InFlight::MetaCreate | InFlight::MetaWrite { .. } => true,
+            _ => false,
+        };
+        if is_vital {
+            self.expendable.extend(self.removals.take_all_free());
+            if self.expendable.is_empty() {
+                self.expendable.extend(self.reserve.give_up(reserve_bytes));
+            }
+        }
+        is_vital && !self.expendable.is_empty()
     }
 
     pub(super) fn rewrite(&mut self, ops: VecDeque<Op>) {
@@ -143,11 +171,17 @@ impl PendingOps {
 
     /// Whether nothing is left to do, not even optional work.
     pub(super) fn are_done(&self) -> bool {
-        !self.are_pending() && self.removals.next_op().is_none() && self.optional.is_empty()
+        !self.are_pending()
+            && self.removals.next_op().is_none()
+            && self.optional.is_empty()
+            && self.reserve.next_op().is_none()
     }
 
     pub(super) fn are_pending(&self) -> bool {
-        !self.rewrites.is_empty() || self.has_cleanup() || self.meta.is_pending()
+        !self.expendable.is_empty()
+            || !self.rewrites.is_empty()
+            || self.has_cleanup()
+            || self.meta.is_pending()
     }
 
     pub(super) fn has_rewrites(&self) -> bool {
@@ -174,8 +208,18 @@ impl PendingOps {
     }
 
     /// The next operation, if [`Self::are_pending`]. `meta` is the current content for `wal.meta`.
-    pub(super) fn next_op(&self, meta: &Meta, active: SegmentId) -> (InFlight, Op) {
+    pub(super) fn next_op(&mut self, meta: &Meta, active: SegmentId) -> (InFlight, Op) {
         let active = FileName::Segment(active);
+        if let Some(file) = self.expendable.pop() {
+            return (InFlight::Optional, Op::Remove { file });
+        }
+        match self.discard {
+            Some(Discard::Remove(id)) => {
+                return (InFlight::DiscardRemove, Op::Remove { file: FileName::Segment(id) });
+            }
+            Some(Discard::Sync) => return (InFlight::DiscardSync, Op::SyncDir),
+            None => {}
+        }
         if let Some(rewrite) = self.rewrites.front() {
             return (InFlight::Rewrite, rewrite.op());
         }
@@ -187,19 +231,14 @@ impl PendingOps {
                 .or_else(|| self.next_removal())
                 .expect("a removal must be pending");
         }
-        match (&self.scrub, &self.discard) {
-            (Some(Scrub::Write(range)), _) => {
+        match &self.scrub {
+            Some(Scrub::Write(range)) => {
                 let buf = vec![0; to_usize(range.end - range.start)];
-                return (InFlight::ScrubWrite, Op::WriteAt { file: active, offset: range.start, buf });
+                (InFlight::ScrubWrite, Op::WriteAt { file: active, offset: range.start, buf })
             }
-            (Some(Scrub::Sync), _) => return (InFlight::ScrubSync, Op::SyncData { file: active }),
-            (None, Some(Discard::Remove(id))) => {
-                return (InFlight::DiscardRemove, Op::Remove { file: FileName::Segment(*id) });
-            }
-            (None, Some(Discard::Sync)) => return (InFlight::DiscardSync, Op::SyncDir),
-            (None, None) => {}
+            Some(Scrub::Sync) => (InFlight::ScrubSync, Op::SyncData { file: active }),
+            None => self.meta.next_op(meta).expect("`next_op` needs a pending operation"),
         }
-        self.meta.next_op(meta).expect("`next_op` needs a pending operation")
     }
 
     pub(super) fn next_removal(&self) -> Option<(InFlight, Op)> {
@@ -213,7 +252,8 @@ impl PendingOps {
     }
 
     pub(super) fn next_optional(&mut self) -> Option<(InFlight, Op)> {
-        self.optional.pop_front().map(|op| (InFlight::Optional, op))
+        let optional = self.optional.pop_front().map(|op| (InFlight::Optional, op));
+        optional.or_else(|| Some((InFlight::Reserve, self.reserve.next_op()?)))
     }
 
     /// Records that an operation which this type returned has succeeded.
@@ -243,6 +283,7 @@ impl PendingOps {
             | InFlight::SyncGroup { .. }
             | InFlight::Rotate
             | InFlight::Spare
+            | InFlight::Reserve
             | InFlight::Recycle => {
                 panic!("{in_flight:?} must be completed by the log")
             }

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::RangeInclusive;
 
+use crate::format::{to_u64, to_usize};
 use crate::id::SegmentId;
 use crate::log::Log;
 use crate::op::{FileName, Op};
@@ -42,13 +43,11 @@ impl Removals {
         self.files.extend(files);
     }
 
-    /// Like [`Self::add`]. If `recycles`, the first segments become free files instead.
-    pub(super) fn add_pruned(&mut self, mut files: Vec<FileName>, recycles: bool) {
-        let recycles = recycles && !self.lacks_space && self.files.is_empty();
+    /// Like [`Self::add`], but the first segments become free files instead, until there are `free_max`.
+    pub(super) fn add_pruned(&mut self, mut files: Vec<FileName>, free_max: usize) {
+        let recycles = !self.lacks_space && self.files.is_empty();
         files.retain(|file| match *file {
-            FileName::Segment(id)
-                if recycles && self.free.len() + self.to_recycle.len() < FREE_FILES_MAX.into() =>
-            {
+            FileName::Segment(id) if recycles && self.free.len() + self.to_recycle.len() < free_max => {
                 self.to_recycle.push_back(id);
                 false
             }
@@ -62,7 +61,7 @@ impl Removals {
             return None;
         }
         if let Some(&id) = self.to_recycle.front() {
-            return Some(Op::Recycle { id });
+            return Some(Op::Recycle { id, kept: to_u64(self.free.len()) });
         }
         let op =
             self.files.front().map(|&file| Op::Remove { file }).or(self.wants_sync.then_some(Op::SyncDir));
@@ -107,8 +106,12 @@ impl Removals {
 
     pub(super) fn remove_free(&mut self) {
         self.cancel_recycling();
-        let free = self.free.drain(..).map(|free| FileName::Free(free.id)).collect();
+        let free = self.take_all_free();
         self.add(free);
+    }
+
+    pub(super) fn take_all_free(&mut self) -> Vec<FileName> {
+        self.free.drain(..).map(|free| FileName::Free(free.id)).collect()
     }
 
     /// Whether there is a free file, even if its name is not durable yet.
@@ -158,5 +161,12 @@ impl Log {
     }
 }
 
-/// Maximum number of free files. One is too few if prunes and rotations do not alternate.
-pub(super) const FREE_FILES_MAX: u8 = 2;
+/// The number of free files to keep after a prune of `pruned` segments. The log probably fills as many before its next
+/// prune, and one more if prunes and rotations are not in step.
+pub(super) fn free_files_max(pruned: usize, segment_bytes: u64) -> usize {
+    (pruned + 1).min(to_usize(FREE_BYTES_MAX / segment_bytes)).clamp(2, FREE_FILES_MAX)
+}
+
+/// The limits of all free files together. Two files are allowed whatever their size.
+const FREE_BYTES_MAX: u64 = 512 << 20;
+const FREE_FILES_MAX: usize = 64;

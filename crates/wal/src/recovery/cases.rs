@@ -62,12 +62,14 @@ pub(super) struct TailFacts {
 /// The facts about the header or payload that fails its checksum.
 #[derive(Clone, Copy, Default)]
 pub(super) struct SectorFacts {
-    /// Column `flip`: flipping one bit makes it valid.
+    /// Column `own`: the defect is in a sector that this segment has provably written, with the bytes of the defect.
+    pub(super) is_written: bool,
+    /// Column `flip`: flipping one bit makes it valid, and no stale sector can explain that.
     pub(super) has_flip: bool,
     /// Column `torn`: an interrupted write explains it at least as well as that flip.
     pub(super) is_torn_as_likely: bool,
-    /// Column `hole`: it has only zeros in some sector.
-    pub(super) has_zero_sector: bool,
+    /// Column `hole`: in some sector it has only zeros, or bytes that may be stale.
+    pub(super) has_hole: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -101,40 +103,45 @@ impl TailFacts {
             self.has_one_bit,
             self.has_two_bits,
             self.sectors.is_some(),
+            sectors.is_written,
             sectors.has_flip,
             sectors.is_torn_as_likely,
-            sectors.has_zero_sector,
+            sectors.has_hole,
         ];
         select(TAIL_CASES, facts)
     }
 }
 
 #[rustfmt::skip]
-const TAIL_CASES: &[Case<8, TailDecision>] = {
+const TAIL_CASES: &[Case<9, TailDecision>] = {
     use Tail::{StrayBit, Torn, Unexplained, Zero};
     use TailDecision::{Ambiguous, Corrupt, End};
     &[
-        //                        proven batch bit  bits sector flip torn  hole
+        //                        proven batch bit  bits sector own  flip torn hole
         // These bytes may have been acknowledged, so they are never dropped.
-        case("lost durable data",  [YES, ANY,  ANY, ANY, ANY,   ANY, ANY,  ANY], Corrupt),
+        case("lost durable data",  [YES, ANY,  ANY, ANY, ANY,   ANY, ANY, ANY, ANY], Corrupt),
         // No write was in progress.
-        case("clean end",          [NO,  NO,   NO,  NO,  ANY,   ANY, ANY,  ANY], End(Zero)),
+        case("clean end",          [NO,  NO,   NO,  NO,  ANY,   ANY, ANY, ANY, ANY], End(Zero)),
         // A bit has flipped in space that was never written.
-        case("stray bit",          [NO,  NO,   YES, NO,  ANY,   ANY, ANY,  ANY], End(StrayBit)),
+        case("stray bit",          [NO,  NO,   YES, NO,  ANY,   ANY, ANY, ANY, ANY], End(StrayBit)),
         // The write ended between two frames. A batch is atomic, so its first frames are dropped too.
-        case("incomplete batch",   [NO,  YES,  ANY, NO,  ANY,   ANY, ANY,  ANY], End(Torn)),
+        case("incomplete batch",   [NO,  YES,  ANY, NO,  ANY,   ANY, ANY, ANY, ANY], End(Torn)),
         // Under the evidence model, a crash may leave any content in unsynced bytes.
-        case("unproven bytes",     [NO,  ANY,  ANY, YES, NO,    ANY, ANY,  ANY], End(Torn)),
+        case("unproven bytes",     [NO,  ANY,  ANY, YES, NO,    ANY, ANY, ANY, ANY], End(Torn)),
+        // No torn write changes a sector only in part.
+        case("written sector",     [NO,  ANY,  ANY, YES, YES,   YES, ANY, ANY, ANY], Corrupt),
         // A sector of the frame never reached the medium.
-        case("missing sector",     [NO,  ANY,  ANY, YES, YES,   NO,  ANY,  YES], End(Torn)),
+        case("missing sector",     [NO,  ANY,  ANY, YES, YES,   NO,  NO,  ANY, YES], End(Torn)),
         // A torn write and corruption of several bits look the same. `verify` reports these bytes.
-        case("garbled frame",      [NO,  ANY,  ANY, YES, YES,   NO,  ANY,  NO ], End(Unexplained)),
-        // The unwritten bytes lack only one bit, or their checksum resembles a flip by chance.
-        case("apparent flip",      [NO,  ANY,  ANY, YES, YES,   YES, YES,  ANY], End(Unexplained)),
+        case("garbled frame",      [NO,  ANY,  ANY, YES, YES,   NO,  NO,  ANY, NO ], End(Unexplained)),
+        // The missing sector lacks only one bit, or its checksum resembles a flip by chance.
+        case("hole like a flip",   [NO,  ANY,  ANY, YES, YES,   NO,  YES, YES, YES], End(Torn)),
+        // The same for a write that has stopped within a sector.
+        case("apparent flip",      [NO,  ANY,  ANY, YES, YES,   NO,  YES, YES, NO ], End(Unexplained)),
         // All sectors were written, so the record was complete and may have been acknowledged.
-        case("flipped bit",        [NO,  ANY,  ANY, YES, YES,   YES, NO,   NO ], Corrupt),
+        case("flipped bit",        [NO,  ANY,  ANY, YES, YES,   NO,  YES, NO,  NO ], Corrupt),
         // A flip explains the defect, and so does a missing sector.
-        case("flip beside a hole", [NO,  ANY,  ANY, YES, YES,   YES, NO,   YES], Ambiguous),
+        case("flip beside a hole", [NO,  ANY,  ANY, YES, YES,   NO,  YES, NO,  YES], Ambiguous),
     ]
 };
 

@@ -62,7 +62,6 @@ pub(super) fn decide(mut opening: Opening) -> Result<(Log, RecoveryReport), Open
     report.segment_count = headers.len();
     report.removed_segments = removals.len() / 2;
     report.discarded_segment = discard;
-    removals.append(&mut opening.free);
     let trims = trims(&opening, &sealed);
     let (active, requested, in_place) = continue_from(&Bytes::from(bytes), header, &recovered);
     let start = Start {
@@ -77,6 +76,8 @@ pub(super) fn decide(mut opening: Opening) -> Result<(Log, RecoveryReport), Open
         in_place,
         discard,
         removals,
+        free: opening.free,
+        has_reserve: opening.has_reserve,
         trims,
         meta_next_sequence: opening.meta.best.map_or(0, |meta| meta.sequence + 1),
         meta_file_exists: meta_is_whole,
@@ -341,6 +342,7 @@ fn continue_from(
         capacity: header.capacity,
         prev_chain: header.prev_chain,
         ends_with_mark: recovered.ends_with_mark,
+        is_recycled: header.is_recycled(),
         stale_end: recovered.stale_end,
         ..Active::durable_until(header.id, header.key(), view.clone(), end, chain)
     };
@@ -349,7 +351,7 @@ fn continue_from(
         return (whole, None, None);
     }
     let proven = active(&recovered.proven_view, recovered.proven, recovered.proven_chain);
-    let proven = Active { keep_until: recovered.nonzero_end, ..proven };
+    let proven = Active { keep_until: recovered.evidence_end, ..proven };
     let first_index = Some(recovered.relocate_from);
     let unproven = recovered.view.part(&(recovered.relocate_from..recovered.view.next_index()));
     let first_moved = unproven.offset_of(recovered.relocate_from);

@@ -16,7 +16,7 @@
 //! | the newest header | `wal.meta` names a segment only after its header is synced; otherwise it is rewritten |
 //! | the last slot of `wal.meta` | it is rewritten; the other slot was synced before it |
 //!
-//! Both rewrites come before a file is removed, a segment is started, or the other slot is written. They keep the same
+//! Both rewrites come before a pruned segment is removed, a segment is started, or the other slot is written. They keep the same
 //! bytes, so a torn rewrite leaves a state that the failed write could have left, in which nothing was acknowledged.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -43,6 +43,7 @@ mod decide;
 mod end_search;
 pub(crate) mod report;
 pub(crate) mod tail;
+mod witnesses;
 
 /// Opens a log, without I/O. Perform the operations that [`Self::poll_op`] returns, and pass them to
 /// [`Self::handle_completion`]. After the last one, call [`Self::finish`].
@@ -58,6 +59,7 @@ pub struct Opening {
     found: BTreeMap<SegmentId, SegmentFile>,
     /// The free files of a log that was not closed.
     free: Vec<FileName>,
+    has_reserve: bool,
     /// Segments whose headers are not read yet.
     unread: VecDeque<SegmentId>,
     /// The newest segment.
@@ -158,6 +160,7 @@ impl Opening {
             meta_block: Vec::new(),
             found: BTreeMap::new(),
             free: Vec::new(),
+            has_reserve: false,
             unread: VecDeque::new(),
             newest: None,
             leftover: None,
@@ -326,6 +329,7 @@ impl Opening {
                 Some(FileName::Meta) => self.has_meta_file = true,
                 Some(FileName::Segment(id)) => ids.push(id),
                 Some(file @ FileName::Free(_)) => self.free.push(file),
+                Some(FileName::Reserve) => self.has_reserve = true,
                 Some(FileName::Lock | FileName::Sidecar(_)) | None => {}
             }
         }
@@ -444,6 +448,8 @@ fn fresh(options: Options, log_id: crate::LogId, discard: Option<SegmentId>, met
             in_place: None,
             discard,
             removals: Vec::new(),
+            free: Vec::new(),
+            has_reserve: false,
             trims: Vec::new(),
             meta_next_sequence: 0,
             meta_file_exists: meta_exists,

@@ -12,8 +12,12 @@ pub struct RecoveryReport {
     pub outcome: OpenOutcome,
     /// The kind of bytes that follow the last complete record.
     pub tail: TailFound,
-    /// Number of invalid bytes after the last complete record, which opening dropped. They stay in the old segment's
-    /// file until the segment is pruned. On a full disk, they are overwritten with zeros instead.
+    /// Number of invalid bytes after the last complete record, which opening dropped. They are a torn write, or
+    /// [corruption that looks like one](crate::guide::format#the-tail-rule). So a replica that finds any cannot be sure
+    /// that it has all records which it has acknowledged.
+    ///
+    /// The bytes stay in the old segment's file until the segment is pruned, except those that may belong to a pruned
+    /// record. On a full disk, they are overwritten with zeros instead.
     pub dropped_bytes: u64,
     /// Number of entries that were valid but not proven durable. Opening kept them: it copied them into a new segment
     /// or, on a full disk, wrote them again in place.
@@ -48,7 +52,7 @@ pub enum OpenOutcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TailFound {
-    /// Nothing but zeros follows the last complete record.
+    /// No trace of a later write follows the last complete record: only zeros, or the old content of a reused file.
     Empty,
     /// Zeros with a single set bit, at an offset that was never written. The bit is ignored.
     StrayBit,

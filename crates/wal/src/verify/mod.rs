@@ -323,7 +323,7 @@ impl Verify {
                 Some(FileName::Meta) => self.has_meta_file = true,
                 Some(FileName::Segment(id)) => segments.push(id),
                 Some(FileName::Sidecar(id)) => sidecars.push(id),
-                Some(FileName::Lock | FileName::Free(_)) => {}
+                Some(FileName::Lock | FileName::Free(_) | FileName::Reserve) => {}
                 None if name == QUARANTINE => {}
                 None => self.findings.push_back(Finding::new(None, Problem::ForeignName { name })),
             }

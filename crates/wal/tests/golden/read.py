@@ -22,6 +22,8 @@ for number, data in zip(range(lowest, highest + 1), files):
         salt = data[64:68] if data[12] & 32 else b""
         is_valid = check == zlib.crc32(data[16:40] + salt + struct.pack("<Q", at) + data[at + 4:at + 40])
         if salt and number == highest and not is_valid:
+            if data[at + 4:at + 8] == b"END\x89":
+                assert check == zlib.crc32(data[16:40] + salt + struct.pack("<Q", at))
             break
         assert is_valid and prev == chain and payload_check == zlib.crc32(payload)
         if kind == 1:

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use samestep_memory_providers::MemoryWorld;
-use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider};
+use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider, TimeProvider};
 use samestep_wal::sans_io::{Failure, Opening, StageError};
 use samestep_wal::{AppendError, AsyncWal, CommitPolicy, Disk, Index, OpenOutcome, StateRecord, Wal};
 
@@ -124,4 +124,25 @@ fn an_abandoned_operation_poisons() {
     assert!(matches!(log.abandon_op(), Err(Failure::Poisoned(_))));
     assert!(log.poll_op().is_none());
     assert!(matches!(log.stage(&[b"b".into()]), Err(StageError::Append(AppendError::Poisoned(_)))));
+}
+
+/// The dropped append has left its write in flight. The segment is proven up to it, so the next log uses the same offset.
+#[test]
+fn a_write_of_a_dropped_log_replaces_no_record() {
+    let world = MemoryWorld::new(1);
+    let disk = world.disk().clone();
+    world.block_on(|world| async move {
+        let open =
+            async || AsyncWal::open(world.storage().clone(), "log", crate::support::small()).await.unwrap().0;
+        let mut old = open().await;
+        disk.delay_next_write();
+        let append = world.time().timeout(Duration::from_secs(1), old.append(b"never acknowledged"));
+        assert!(append.await.is_err());
+        drop(old);
+        let mut new = open().await;
+        let index = new.append(b"acknowledged").await.unwrap();
+        disk.finish_writes();
+        drop(new);
+        assert_eq!(open().await.read(index).await.unwrap().payload, "acknowledged");
+    });
 }

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use samestep_test_support::size;
+use samestep_wal::verify::{Depth, Severity, Verify};
 use samestep_wal::{CommitPolicy, Disk, FileName, Op, OpenError, Options, TailModel, Wal};
 
 use crate::model::{ByIndex, Call, Model, contents, options, run};
@@ -182,6 +183,10 @@ impl Sweep {
 
     /// Opens `image` twice, checks that its contents are one of `allowed`, and returns them.
     fn check(&mut self, image: &Image, allowed: &[Model], context: &CrashContext<'_>) -> Model {
+        // In a fresh segment, `verify` cannot tell a write that stopped within a sector from corruption.
+        if self.tear == Tear::Sectors || self.options.tail == TailModel::Evidence {
+            self.check_findings(image, context);
+        }
         let disk = SimDisk::from_image(image);
         let (mut wal, report) = match Wal::open_on(disk.clone(), self.options.clone()) {
             Ok(opened) => opened,
@@ -201,6 +206,17 @@ impl Sweep {
 }
 
 impl Sweep {
+    fn check_findings(&self, image: &Image, context: &CrashContext<'_>) {
+        let (disk, mut verify) = (SimDisk::from_image(image), Verify::new(Depth::Frames, self.options.tail));
+        while let Some(mut op) = verify.poll_op() {
+            let outcome = disk.apply(&mut op);
+            verify.handle_completion(op, outcome).unwrap();
+        }
+        while let Some(finding) = verify.poll_finding() {
+            assert_ne!(finding.severity(), Severity::Damage, "{finding}\n{context}");
+        }
+    }
+
     /// Opens `image` in read-only mode, which must show the same and change nothing.
     fn check_read_only(image: &Image, expected: &Model, context: &CrashContext<'_>) {
         let disk = SimDisk::from_image(image);

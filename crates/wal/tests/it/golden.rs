@@ -79,16 +79,18 @@ pub(crate) fn golden_files(name: &str) -> Image {
 /// without this crate.
 #[test]
 fn files_of_each_version_are_read() {
-    assert_eq!(read("v1"), include_str!("../golden/v1/expected.txt"));
-    assert_eq!(read("v2"), include_str!("../golden/v2/expected.txt"));
+    assert_eq!(read("v1", OpenOutcome::Clean), include_str!("../golden/v1/expected.txt"));
+    // Without an end stamp, the stale bytes after the last record may be the trace of a write.
+    assert_eq!(read("v2", OpenOutcome::Recovered), include_str!("../golden/v2/expected.txt"));
+    assert_eq!(read("v2-stamps", OpenOutcome::Clean), include_str!("../golden/v2/expected.txt"));
 }
 
-fn read(name: &str) -> String {
+fn read(name: &str, outcome: OpenOutcome) -> String {
     let image = golden_files(name);
     assert!(image.len() > 4, "the files are there");
     let (wal, report) =
         Wal::open_on(SimDisk::from_image(&image), Options::default().segment_bytes(8192)).unwrap();
-    assert_eq!(report.outcome, OpenOutcome::Clean);
+    assert_eq!(report.outcome, outcome);
     let mut found = String::new();
     let hex = |bytes: &[u8]| bytes.iter().fold(String::new(), |hex, byte| hex + &format!("{byte:02x}"));
     let mut reader = wal.reader(Index::new(0)).unwrap();
@@ -108,5 +110,5 @@ fn files_of_each_version_are_written() {
     write_golden(disk.clone());
     assert!(disk.image() == golden_files("v1"), "the bytes of version 1 are frozen");
     let image = continue_golden(&disk);
-    assert!(image == golden_files("v2"), "the bytes of version 2 are frozen");
+    assert!(image == golden_files("v2-stamps"), "the bytes of version 2 are frozen");
 }

@@ -20,7 +20,7 @@ use crate::support::disk::{Fault, FaultOn, SimDisk, Tear, crash_images};
 use crate::support::small;
 
 /// The states that sync, by the names of the core's `Phase` and `InFlight`. A rotation has its `Source`, and the number of its step.
-const STATES: [&str; 23] = [
+const STATES: [&str; 24] = [
     "SyncParent",
     "SyncDir",
     "SyncWhole",
@@ -33,6 +33,7 @@ const STATES: [&str; 23] = [
     "MetaSync",
     "MetaSyncDir",
     "RemoveSync",
+    "Reserve",
     "Rotate New 3",
     "Rotate New 4",
     "Rotate New 5",

@@ -155,7 +155,9 @@ fn no_append_fills_a_whole_segment_with_zeros() {
         let disk = Hooked::new(move |op| {
             match op {
                 Op::WriteAt { buf, .. } => counted.fetch_add(buf.len(), SeqCst),
-                Op::WriteZeros { len, .. } => counted.fetch_add(usize::try_from(*len).unwrap(), SeqCst),
+                Op::WriteZeros { len, may_be_hole: false, .. } => {
+                    counted.fetch_add(usize::try_from(*len).unwrap(), SeqCst)
+                }
                 _ => 0,
             };
             Ok(())
@@ -166,22 +168,22 @@ fn no_append_fills_a_whole_segment_with_zeros() {
             written.store(0, SeqCst);
             wal.append(&vec![7; 40_000]).unwrap();
             assert!(written.load(SeqCst) < (1 << 20) + 50_000, "append {number}");
-            if number == 50 {
+            if number == 76 {
                 // The next segment's file is half filled.
                 for image in crash_images(&disk.disk.0.borrow(), Tear::Sectors, 2) {
                     let (_, report) = Wal::open_on(SimDisk::from_image(&image), options.clone()).unwrap();
-                    assert_eq!(report.next_index, Index::new(51));
+                    assert_eq!(report.next_index, Index::new(77));
                 }
             }
         }
-        assert_eq!(wal.segment_count(), 2);
+        assert_eq!(wal.segment_count(), 3);
         wal.close().unwrap();
-        assert_eq!(disk.disk.image().keys().filter(|name| name.ends_with("wal")).count(), 2);
+        assert_eq!(disk.disk.image().keys().filter(|name| name.ends_with("wal")).count(), 3);
         let wal = disk.open(options);
         assert_eq!(wal.last_index(), Some(Index::new(130)));
 
         // Records of 16 KiB meet a slice too often for it to be large.
-        while wal.segment_count() < 3 {
+        while wal.segment_count() < 4 {
             written.store(0, SeqCst);
             wal.append(&vec![7; 16 << 10]).unwrap();
             assert!(
@@ -193,7 +195,7 @@ fn no_append_fills_a_whole_segment_with_zeros() {
 
         // Records of 4 KiB meet so few slices that these do not set the 99th percentile.
         let (mut count, mut delayed) = (0, 0);
-        while wal.segment_count() < 4 {
+        while wal.segment_count() < 5 {
             written.store(0, SeqCst);
             wal.append(&[7; 4096]).unwrap();
             count += 1;
@@ -214,7 +216,7 @@ fn preallocation_on_a_full_disk_fails_no_append_and_removes_no_foreign_file() {
             if *op == (Op::Create { file: next }) { Err(kind.into()) } else { Ok(()) }
         });
         let wal = disk.open(small().segment_bytes(2 << 20));
-        (0..40).for_each(|_| assert!(wal.append(&vec![7; 40_000]).is_ok()));
+        (0..20).for_each(|_| assert!(wal.append(&vec![7; 40_000]).is_ok()));
         wal.close().unwrap();
         assert_eq!(removals.load(SeqCst) > 0, kind == std::io::ErrorKind::StorageFull);
     }

@@ -44,6 +44,7 @@ mod sample;
 mod send_wal;
 mod small_disk;
 mod snapshot;
+mod space;
 mod spinning;
 #[path = "../support/mod.rs"]
 mod support;

@@ -248,6 +248,10 @@ impl<F: File> File for RecordedFile<F> {
         self.inner.alignment()
     }
 
+    fn is_exclusive(&self) -> bool {
+        self.inner.is_exclusive()
+    }
+
     fn is_direct(&self) -> bool {
         self.inner.is_direct()
     }

@@ -61,7 +61,7 @@ fn frames_that_are_forged_in_old_payloads_prove_nothing() {
     assert!(matches!(open(&image), Err(OpenError::Corrupt(_))));
 }
 
-/// The last sector of the new record is lost, and the old one differs from it in one bit.
+/// One sector of the new record is lost, and the old one differs from it in one bit.
 #[test]
 fn a_stale_sector_that_resembles_a_flip_is_a_torn_write() {
     for bit in (0..512 * 8).step_by(size(397, 1)) {
@@ -73,6 +73,63 @@ fn a_stale_sector_that_resembles_a_flip_is_a_torn_write() {
         let mut torn = disk.image();
         torn.get_mut(&third()).unwrap()[4608..5120].copy_from_slice(&before[&third()][4608..5120]);
         assert_eq!(open(&torn).unwrap().next_index().get(), 3, "bit {bit}");
+    }
+}
+
+/// The write stops within the sector of its header, after which the old record differs in one bit.
+#[test]
+fn a_write_that_stops_before_its_stamp_is_torn() {
+    let (disk, mut payload) = (SimDisk::default(), vec![0xa5; 96]);
+    let wal = recycle(&disk, &payload);
+    let mut torn = disk.image();
+    payload[90] ^= 1;
+    wal.append(&payload).unwrap();
+    torn.get_mut(&third()).unwrap()[..4200].copy_from_slice(&disk.image()[&third()][..4200]);
+    assert_eq!(open(&torn).unwrap().next_index().get(), 3);
+}
+
+/// Each run of bytes in the last record is garbled, up to its whole sector.
+#[test]
+fn garbled_bytes_are_corruption_or_count_as_dropped() {
+    let disk = SimDisk::default();
+    let wal = recycle(&disk, &[0xa5; 11_000]);
+    wal.append(&[1; 472]).unwrap();
+    wal.append(&[2; 96]).unwrap();
+    for (start, len) in (4608..4744).step_by(8).flat_map(|start| [2, 32, 512].map(|len| (start, len))) {
+        let mut image = disk.image();
+        let end = 5120.min(start + len);
+        image.get_mut(&third()).unwrap()[start..end].iter_mut().for_each(|byte| *byte ^= 0x5b);
+        let has_stamp = end <= 4744;
+        match Wal::open_on(SimDisk::from_image(&image), Options::default()) {
+            Ok((_, report)) => assert!(!has_stamp && report.dropped_bytes > 0, "{start}..{end}: {report:?}"),
+            Err(error) => {
+                assert!(has_stamp && matches!(error, OpenError::Corrupt(_)), "{start}..{end}: {error}")
+            }
+        }
+    }
+}
+
+#[test]
+fn no_pruned_byte_outlasts_the_close_after_a_torn_write() {
+    let disk = SimDisk::default();
+    let wal = recycle(&disk, &b"secret".repeat(1900));
+    let before = disk.image();
+    wal.append_batch(&[(&[1; 700]).into(), (&[2; 2000]).into()]).unwrap();
+    for landed in 0..64 {
+        let mut torn = before.clone();
+        for sector in
+            (8..14).filter(|sector| landed >> (sector - 8) & 1 == 1).map(|at| at * 512..at * 512 + 512)
+        {
+            torn.get_mut(&third()).unwrap()[sector.clone()].copy_from_slice(&disk.image()[&third()][sector]);
+        }
+        let cut = SimDisk::from_image(&torn);
+        let (wal, report) = Wal::open_on(cut.clone(), small()).unwrap();
+        assert_eq!(report.next_index.get() == 5, landed == 63);
+        wal.close().unwrap();
+        assert!(
+            !cut.image().values().any(|file| file.windows(6).any(|bytes| bytes == b"secret")),
+            "{landed:b}"
+        );
     }
 }
 
@@ -156,7 +213,7 @@ fn a_sync_after_a_flush_covers_both_groups() {
 }
 
 #[test]
-fn free_files_are_few_and_go_at_an_open_or_on_a_full_disk() {
+fn free_files_go_at_an_open_or_on_a_full_disk() {
     let free = |disk: &SimDisk| disk.image().keys().filter(|name| name.starts_with("free-")).count();
     let disk = SimDisk::default();
     let (wal, _) = Wal::open_on(disk.clone(), small().force_rotate_every(1)).unwrap();
@@ -164,7 +221,7 @@ fn free_files_are_few_and_go_at_an_open_or_on_a_full_disk() {
         wal.append(b"entry").unwrap();
     }
     wal.prune_through(Index::new(4)).unwrap();
-    assert_eq!(free(&disk), 2);
+    assert_eq!(free(&disk), 4);
 
     let killed = SimDisk::from_image(&disk.image());
     let _opened = Wal::open_on(killed.clone(), small()).unwrap();
@@ -189,7 +246,7 @@ fn a_follower_at_the_end_reads_no_file() {
         wal.prune_through(Index::new(index.get() - 1)).unwrap();
         disk.take_trace();
         held.push((follower.next_entry_owned(&wal).unwrap().unwrap().payload, vec![number; len]));
-        assert_eq!(disk.take_trace(), [], "{len} bytes");
+        assert!(disk.take_trace().iter().all(|op| matches!(op, Op::Close { .. })), "{len} bytes");
     }
     assert!(held.iter().all(|(read, written)| read == written), "no buffer is reused while it is held");
     let on_disk = contents(&mut open(&disk.image()).unwrap(), ByIndex::No).unwrap();

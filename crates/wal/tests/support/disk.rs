@@ -216,6 +216,11 @@ impl Disk for SimDisk {
 }
 
 impl State {
+    /// The total length of the files that a reader sees.
+    pub(crate) fn used_bytes(&self) -> u64 {
+        self.seen.values().map(|&inode| self.inodes[inode].seen.len() as u64).sum()
+    }
+
     /// Passes `op` to `perform`, or the plain operations with its effect.
     fn lower(
         &mut self,
@@ -239,7 +244,7 @@ impl State {
                 perform(self, &mut Op::WriteAt { file, offset, buf: vec![0; usize::try_from(len).unwrap()] })
             }
             Op::Allocate { file, len } => perform(self, &mut Op::SetLen { file, len }),
-            Op::Recycle { id } => {
+            Op::Recycle { id, .. } => {
                 perform(self, &mut Op::Rename { from: FileName::Segment(id), to: FileName::Free(id) })?;
                 self.apply(&mut Op::Open { file: FileName::Free(id) })
             }

@@ -53,6 +53,7 @@ pub(crate) trait File {
     fn simulated_layout(&self, window_bytes: u64) -> Option<Layout>;
     fn simulated_extent(&self, offset: u64) -> Option<Range<u64>>;
     fn stop_appending(&self) -> bool;
+    fn is_exclusive(&self) -> bool;
     fn note_hole(&self, range: Range<u64>);
     fn note_mapped_writes(&self, are_in_flight: bool);
 }
@@ -194,6 +195,10 @@ impl<T: traits::File> File for T {
 
     fn stop_appending(&self) -> bool {
         self.stop_appending()
+    }
+
+    fn is_exclusive(&self) -> bool {
+        self.is_exclusive()
     }
 
     fn note_hole(&self, range: Range<u64>) {

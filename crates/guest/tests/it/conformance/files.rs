@@ -10,7 +10,7 @@ use rustix::fs::{FlockOperation, fcntl_getfl, fcntl_lock, flock};
 
 use super::{Report, conformance, settle};
 
-conformance!(files, directories, lengths_and_inodes, locks);
+conformance!(files, directories, lengths_and_inodes, locks, leases);
 
 fn files(report: &mut Report, directory: &Path) {
     let [one, two, shelf] = ["one", "two", "shelf"].map(|name| directory.join(name));
@@ -115,4 +115,21 @@ fn locks(report: &mut Report, directory: &Path) {
     report.add("the program's again", lock(&two, FlockOperation::NonBlockingLockExclusive));
     let reader = File::open(&path).unwrap();
     report.add("exclusive on a file to read", lock(&reader, FlockOperation::NonBlockingLockExclusive));
+}
+
+fn leases(report: &mut Report, directory: &Path) {
+    let (path, moved) = (directory.join("leased"), directory.join("moved"));
+    let file = File::create(&path).unwrap();
+    let control = |command: i32, number: i32| {
+        crate::raw::syscall(libc::SYS_fcntl, &[crate::raw::fd(&file), command, number].map(i64::from))
+    };
+    report.add("F_SETSIG", control(10, libc::SIGURG));
+    let reader = File::open(&path).unwrap();
+    fs::rename(&path, &moved).unwrap();
+    report.add("beside a reader", control(libc::F_SETLEASE, libc::F_WRLCK));
+    drop(reader);
+    let _copy = file.try_clone().unwrap();
+    settle();
+    report.add("alone", control(libc::F_SETLEASE, libc::F_WRLCK));
+    report.add("release", control(libc::F_SETLEASE, libc::F_UNLCK));
 }

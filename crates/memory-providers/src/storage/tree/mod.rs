@@ -140,6 +140,10 @@ impl Tree {
         self.file_mut(node).open_count += 1;
     }
 
+    pub(super) fn open_count(&mut self, node: NodeId) -> usize {
+        self.file_mut(node).open_count
+    }
+
     pub(super) fn close(&mut self, node: NodeId) {
         self.file_mut(node).open_count -= 1;
         self.forget_if_unused(node);

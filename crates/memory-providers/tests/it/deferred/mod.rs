@@ -133,7 +133,8 @@ struct Deferral {
 impl Deferral {
     /// Starts `operation`, which continues even if the returned handle is dropped.
     fn begin<F: Future + 'static>(&self, operation: F) -> MemoryJoinHandle<F::Output> {
-        let latency = self.time.sleep(Duration::from_micros(self.latencies.random_range(0..2000)));
+        let latency =
+            self.time.sleep(Duration::from_micros(self.latencies.random_range(0..LATENCY_MICROS_MAX)));
         self.task.spawn("operation", async move {
             latency.await;
             operation.await
@@ -179,3 +180,5 @@ impl NetworkProvider for DeferredNetwork {
         self.deferral.defer(self.inner.network().lookup(host, port))
     }
 }
+
+const LATENCY_MICROS_MAX: u64 = 2000;

@@ -4,16 +4,17 @@ use std::future::Future;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
+use std::time::Duration;
 
 use samestep_memory_providers::{MemoryFile, MemoryLock, MemoryStorageProvider};
 use samestep_provider_traits::{
     Alignment, BufResult, DirEntry, File, GuardedBuf, IoBuf, IoBufMut, Metadata, NewEntry, OpenOptions,
-    Space, StorageProvider,
+    Space, StorageProvider, TimeProvider,
 };
 
 use super::wait::Liveness;
 use super::writes::Writes;
-use super::{Defect, Deferral};
+use super::{Defect, Deferral, LATENCY_MICROS_MAX};
 
 /// The files of a deferred world.
 #[derive(Clone, Debug)]
@@ -70,7 +71,13 @@ impl StorageProvider for DeferredStorage {
     }
 
     fn lock(&self, path: &Path) -> impl Future<Output = io::Result<MemoryLock>> + use<> {
-        self.deferral.defer(self.inner.lock(path))
+        let (locked, time) = (self.inner.lock(path), self.deferral.time.clone());
+        self.deferral.defer(async move {
+            let lock = locked.await?;
+            // All operations of the former holder have ended by then.
+            time.sleep(Duration::from_micros(LATENCY_MICROS_MAX)).await;
+            Ok(lock)
+        })
     }
 
     fn space(&self) -> impl Future<Output = io::Result<Space>> + use<> {

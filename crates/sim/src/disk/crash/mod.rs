@@ -94,7 +94,10 @@ impl Disk {
         let is_planned = matches!(self.next_crash, Some(CrashKind::Planned(_)));
         match if is_planned { 1 } else { kernel.choices.pick(ChoiceFamily::Disk, site, 3) } {
             0 => drop(self.perform(kernel, corruption, operation)),
-            1 => kernel.incident(Some(self.node), || Happened::CallLost { is_partial: false }),
+            1 => {
+                self.note_interrupted(operation);
+                kernel.incident(Some(self.node), || Happened::CallLost { is_partial: false });
+            }
             _ => {
                 let bytes = operation.buffer.len() as u64;
                 let landed = kernel.choices.pick(ChoiceFamily::Disk, site, bytes);

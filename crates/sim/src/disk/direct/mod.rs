@@ -79,6 +79,12 @@ impl Disks {
         disk.tree.metadata(inode).links
     }
 
+    pub(crate) fn is_exclusive(&mut self, file: FileId) -> bool {
+        let disk = &mut self.nodes[file.node.0 as usize];
+        let Some(inode) = disk.handle_mut(file).map(|handle| handle.inode) else { return false };
+        disk.handles.iter().flatten().filter(|handle| handle.inode == inode && !handle.is_closed).count() == 1
+    }
+
     pub(crate) fn was_preloaded(&self, node: NodeId, path: &Path) -> bool {
         self.nodes[node.0 as usize].tree.preloaded.contains(path)
     }

@@ -47,7 +47,12 @@ impl Scripted {
             sync_failures: Mutex::new(sync_failures.into()),
         });
         let as_medium: Arc<dyn Backend> = Arc::clone(&backend) as _;
-        let file = TokioFile::new(as_medium, OpenOptions::read_write(), Alignment::NONE);
+        let file = TokioFile::new(
+            as_medium,
+            OpenOptions::read_write(),
+            Alignment::NONE,
+            samestep_os_files::Changes::default(),
+        );
         (file, backend, Gates { writes, syncs })
     }
 

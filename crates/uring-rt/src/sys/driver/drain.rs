@@ -67,6 +67,7 @@ impl Driver {
         if left > 0 {
             // The kernel may still write to memory of records, arenas and rings, so none of it is ever freed.
             self.phase = Phase::Leaked;
+            self.leak_fences();
             return Err(left);
         }
         self.counters = self.counters();

@@ -13,6 +13,7 @@ mod counters;
 mod deferred;
 mod drain;
 mod dropped_futures;
+mod fences;
 mod outcome;
 mod polled;
 mod provided;
@@ -131,6 +132,7 @@ pub(crate) struct Driver {
     arena: Option<Rc<DmaArena>>,
     /// The files that are registered with the rings, which find a file's slot by the number of its descriptor.
     files: BTreeMap<RawFd, KeptOpen>,
+    fences: fences::Fences,
     counters: DriverCounters,
     /// Counters of rings that were closed.
     counters_before: Vec<RingCounters>,
@@ -226,6 +228,7 @@ impl Driver {
             deferred_batch: 0,
             arena: None,
             files: BTreeMap::new(),
+            fences: fences::Fences::default(),
             counters: DriverCounters::default(),
             counters_before: Vec::new(),
             samples: None,

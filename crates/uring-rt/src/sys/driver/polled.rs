@@ -26,6 +26,10 @@ impl Driver {
                 // The ring works without the registration, too.
                 let _ = ring.register_arena(arena);
             }
+            for fence in self.fences.iter() {
+                // This ring has as many slots as the main one, which has these files.
+                ring.register_fence(std::os::fd::AsRawFd::as_raw_fd(fence.file()));
+            }
             self.poll = Some(self.rings.len());
             let (ring, backlog) = (ManuallyDrop::new(ring.into()), std::collections::VecDeque::new());
             let counters = RingCounters::default();

@@ -158,6 +158,9 @@ impl Driver {
         if self.latency == Some(index) && self.rings[index].in_flight == 0 {
             self.preempt_flags.clear(PreemptReason::UrgentInFlight);
         }
+        if !self.fences.released.is_empty() {
+            self.end_fences();
+        }
         self.rings[index].counters.completions - before
     }
 

@@ -114,12 +114,15 @@ impl KernelRing {
             None => Choice::unused(Feature::RegisteredRing, "the kernel refused to register the ring"),
         };
         choices.push(registered);
-        choices.push(match this.uring.submitter().register_files_sparse(FILES_MAX.into()) {
+        // The kernel refuses a table with more slots than the process may have descriptors.
+        let files_max = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+        let slots =
+            files_max.and_then(|max| u16::try_from(max).ok()).map_or(SLOTS_MAX, |max| max.min(SLOTS_MAX));
+        choices.push(match this.uring.submitter().register_files_sparse(slots.into()) {
             Ok(()) => {
-                this.files = FileSlots::new(FILES_MAX);
+                this.files = FileSlots::new(slots);
                 Choice::used(Feature::RegisteredFiles, "saves a lookup of the file per direct read or write")
             }
-            // For example, the process may not have this many files open.
             Err(_) => Choice::unused(Feature::RegisteredFiles, "the kernel refused to register files"),
         });
         if this.uring.params().is_feature_no_iowait() {
@@ -398,10 +401,18 @@ impl Ring for KernelRing {
     }
 
     fn register_file(&mut self, fd: RawFd) {
-        let Some(slot) = self.files.take(fd) else { return };
-        if self.uring.submitter().register_files_update(slot.into(), &[fd]).is_err() {
+        if !self.files.is_full() {
+            self.register_fence(fd);
+        }
+    }
+
+    fn register_fence(&mut self, fd: RawFd) -> bool {
+        let Some(slot) = self.files.take(fd) else { return false };
+        let is_registered = self.uring.submitter().register_files_update(slot.into(), &[fd]).is_ok();
+        if !is_registered {
             self.files.release(fd);
         }
+        is_registered
     }
 
     fn unregister_file(&mut self, fd: RawFd) {
@@ -629,8 +640,8 @@ thread_local! {
 
 const BUFFER_GROUP: u16 = 0;
 const VALGRIND_STEP: Duration = Duration::from_millis(4);
-/// The maximum number of registered files per ring.
-const FILES_MAX: u16 = 256;
+/// The maximum number of registered files and fences per ring.
+const SLOTS_MAX: u16 = 8448;
 /// The longest single wait. Callers that wait longer check the clock and wait again.
 const TIMEOUT_MAX: Duration = Duration::from_secs(1 << 20);
 

@@ -101,6 +101,13 @@ pub(crate) trait Ring {
         let _ = fd;
     }
 
+    /// Like [`Self::register_file`], for a file that must stay open until the ring's last operation has ended. Returns
+    /// `false` if no slot is free. Only the kernel's ring outlives its process.
+    fn register_fence(&mut self, fd: RawFd) -> bool {
+        let _ = fd;
+        true
+    }
+
     /// Undoes [`Self::register_file`]. Call it before the descriptor is closed. Operations in flight continue.
     fn unregister_file(&mut self, fd: RawFd) {
         let _ = fd;

@@ -8,12 +8,13 @@ pub(crate) struct FileSlots {
     /// Indexed by descriptor, as these are small numbers. Holds the slot plus one, or 0 for no slot.
     slots: Vec<u16>,
     free: Vec<u16>,
+    count: usize,
 }
 
 impl FileSlots {
     /// Creates a table of `count` free slots.
     pub(crate) fn new(count: u16) -> Self {
-        Self { slots: Vec::new(), free: (0..count).rev().collect() }
+        Self { slots: Vec::new(), free: (0..count).rev().collect(), count: count.into() }
     }
 
     /// Assigns a free slot to `fd`. Returns `None` if no slot is free, or if the descriptor is too large.
@@ -40,9 +41,9 @@ impl FileSlots {
         Some(slot)
     }
 
-    /// Whether no slot is free.
+    /// Whether no slot is left for a file that only wants the speed. The other slots are for the fences of locks.
     pub(crate) fn is_full(&self) -> bool {
-        self.free.is_empty()
+        self.free.is_empty() || self.count - self.free.len() >= FILES_MAX
     }
 
     /// The slot of `fd`, if it has one. Costs a load and a compare.
@@ -53,7 +54,8 @@ impl FileSlots {
 }
 
 /// Descriptors from this one on get no slot, which limits the length of `slots`.
-const DESCRIPTORS_MAX: usize = 1 << 16;
+const DESCRIPTORS_MAX: usize = 1 << 26;
+const FILES_MAX: usize = 256;
 
 #[cfg(test)]
 mod tests {
@@ -65,7 +67,7 @@ mod tests {
         assert_eq!((slots.take(70), slots.take(3), slots.take(4)), (Some(0), Some(1), None));
         assert_eq!((slots.of(70), slots.of(3), slots.of(4), slots.of(-1)), (Some(0), Some(1), None, None));
         assert_eq!((slots.release(70), slots.release(70), slots.of(70)), (Some(0), None, None));
-        assert_eq!((slots.take(1 << 16), slots.take(5), slots.of(3)), (None, Some(0), Some(1)));
+        assert_eq!((slots.take(1 << 26), slots.take(5), slots.of(3)), (None, Some(0), Some(1)));
         assert_eq!((FileSlots::default().take(1), FileSlots::default().of(1)), (None, None));
     }
 

@@ -226,7 +226,7 @@ impl<S: StorageProvider, T: TaskProvider> Worker<'_, S, T> {
     async fn perform(&mut self, op: Op) -> Result<(), Failure> {
         let commit = self.shared.state().log.commit_in_flight().map(|commit| (commit, self.now()));
         // The reader continues with a new cursor. Its open file would keep the segment from being recycled.
-        if let Op::Recycle { id } = op {
+        if let Op::Recycle { id, .. } = op {
             self.shared.readers.evict(|file| file == FileName::Segment(id));
         }
         let (op, outcome) = self.disk.perform(op).await;

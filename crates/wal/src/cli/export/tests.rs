@@ -373,3 +373,31 @@ fn starts(recording: &Recording) -> impl Iterator<Item = usize> + use<> {
     let sparse = (20..recording.trace.len()).step_by(9).filter(move |start| !(from..to).contains(start));
     sparse.chain(from..to).step_by(size(5, 1))
 }
+
+/// Each state that a power cut can leave of an append, in a fresh segment and in a recycled one.
+#[test]
+fn a_torn_write_is_no_reason_to_refuse_a_copy() {
+    use crate::disk::test_support::disk::{SimDisk, Tear, crash_images};
+    let disk = SimDisk::default();
+    let (wal, _) = Wal::open_on(disk.clone(), crate::disk::test_support::small()).unwrap();
+    for round in 0..size(9, 60) {
+        let (before, mut payload) = (disk.fork(), vec![round; 473 + 512 * usize::from(round % 3)]);
+        *payload.last_mut().unwrap() = 1;
+        disk.take_trace();
+        let index = wal.append(&payload).unwrap();
+        for mut op in disk.take_trace() {
+            let _may_fail = before.apply(&mut op);
+            let images = crash_images(&before.0.borrow(), Tear::Sectors, size(12, 99));
+            for image in images {
+                let mut source = Moving::new(&[], 0, Pace::Steady { from: 0, ops: 0 });
+                let files = image
+                    .into_iter()
+                    .map(|(name, bytes)| (FileName::parse(&name).unwrap(), Arc::new(bytes.into())));
+                source.files.shared.lock().unwrap().names.extend(files);
+                copy(&mut source, &mut Files::default()).unwrap();
+            }
+        }
+        wal.prune_through(index).unwrap();
+    }
+    assert!(disk.0.borrow().recycled > 0);
+}

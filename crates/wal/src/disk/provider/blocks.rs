@@ -7,7 +7,7 @@ use samestep_provider_traits::{File, FileKind, IoBuf, OpenOptions, StorageProvid
 
 use super::{Handle, ProviderDisk, Role, open_file};
 use crate::disk::blocks::{
-    Direct, ZEROS_BYTES, aligned_zeros, check_free, failed_sync, is_refusal, parts, split,
+    Direct, ZEROS_BYTES, aligned_zeros, check_space, failed_sync, is_refusal, parts, split,
 };
 use crate::format::{BLOCK_BYTES, BLOCK_END, to_u64};
 use crate::id::SegmentId;
@@ -53,19 +53,18 @@ impl<S: StorageProvider> ProviderDisk<S> {
         Ok(())
     }
 
-    /// The rename comes before the checks, so that no reader and no link can be added after them.
-    pub(super) async fn recycle(&mut self, id: SegmentId) -> io::Result<u64> {
+    pub(super) async fn recycle(&mut self, id: SegmentId, kept: u64) -> io::Result<u64> {
         let (segment, free) = (FileName::Segment(id), FileName::Free(id));
         self.files.remove(&segment);
         self.storage.rename(&self.path(segment), &self.path(free)).await?;
-        let has_reader = self.shared.has(segment);
         // Only the list shows a symbolic link.
         let (entries, name) = (self.storage.list(&self.dir).await?, free.to_string());
-        let is_regular = entries.iter().any(|entry| entry.name == *name && entry.kind == FileKind::File);
-        let (file, found) =
-            open_file(self.storage.clone(), self.path(free), OpenOptions::read_only()).await?;
-        file.close().await?;
-        check_free(&found, is_regular, has_reader, self.storage.space().await?)
+        if !entries.iter().any(|entry| entry.name == *name && entry.kind == FileKind::File) {
+            return Err(io::ErrorKind::ResourceBusy.into());
+        }
+        let len = self.open(free, OpenOptions::read_only()).await?;
+        self.files.remove(&free).expect("the file must be open").file.close().await?;
+        check_space(len, kept, self.storage.space().await?)
     }
 
     pub(super) async fn rename(&mut self, from: FileName, to: FileName) -> io::Result<()> {

@@ -5,14 +5,14 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::sync::PoisonError;
 
 use rustix::fs::{AtFlags, FileType};
+use samestep_os_files::{honours_dsync, is_exclusive};
 use samestep_provider_traits::Space;
 
 use super::{StdDisk, check_no_segment};
 use crate::disk::blocks::{
-    Direct, ZEROS_BYTES, aligned_zeros, check_free, failed_sync, is_refusal, parts, split,
+    Direct, ZEROS_BYTES, aligned_zeros, check_space, check_unused, failed_sync, is_refusal, parts, split,
 };
 use crate::disk::links;
 use crate::format::to_u64;
@@ -31,6 +31,8 @@ impl StdDisk {
         }
         if !self.write_directly(file, offset, blocks)? {
             self.file_to_write(file)?.write_all_at(blocks, offset)?;
+        }
+        if !matches!(self.files[&file].direct, Direct::Open((_, true))) {
             self.file(file)?.sync_data().map_err(failed_sync)?;
         }
         self.files[&file].verify_name(self.directory.get()?).map_err(failed_sync)
@@ -63,22 +65,20 @@ impl StdDisk {
         }
     }
 
-    /// The rename comes before the checks, so that no reader and no link can be added after them.
-    pub(super) fn recycle(&mut self, id: SegmentId) -> io::Result<u64> {
+    pub(super) fn recycle(&mut self, id: SegmentId, kept: u64) -> io::Result<u64> {
         let (segment, free) = (FileName::Segment(id), FileName::Free(id).to_string());
         self.files.remove(&segment);
         let directory = self.directory.get()?;
         directory.rename(&segment.to_string(), &free)?;
-        let segments = self.shared.segments.lock().unwrap_or_else(PoisonError::into_inner);
-        let has_reader = segments.get(&id).is_some_and(|file| file.strong_count() > 0);
-        drop(segments);
         let stat = rustix::fs::statat(directory, &free, AtFlags::SYMLINK_NOFOLLOW)?;
-        let is_regular = FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile;
+        if FileType::from_raw_mode(stat.st_mode) != FileType::RegularFile {
+            return Err(io::ErrorKind::ResourceBusy.into());
+        }
         let found = rustix::fs::fstatvfs(directory)?;
         let [total, available] =
             [found.f_blocks, found.f_bavail].map(|blocks| blocks.saturating_mul(found.f_frsize));
-        let is_used = has_reader || self.shared.maps.get(id).is_some();
-        check_free(&links::of_stat(&stat), is_regular, is_used, Space::new(total, available))
+        let len = check_space(stat.st_size.unsigned_abs(), kept, Space::new(total, available))?;
+        check_reusable(&directory.open_file(&free, false)?).map(|()| len)
     }
 
     pub(super) fn rename(&mut self, from: FileName, to: FileName) -> io::Result<()> {
@@ -96,7 +96,7 @@ impl StdDisk {
         Ok(())
     }
 
-    /// Writes `blocks` durably, past the page cache. Returns `false` if the file does not accept such writes.
+    /// Writes `blocks` past the page cache. Returns `false` if the file does not accept such writes.
     fn write_directly(&mut self, file: FileName, offset: u64, blocks: &[u8]) -> io::Result<bool> {
         let Some(handle) = self.files.get_mut(&file).filter(|handle| handle.is_writable) else {
             return Ok(false);
@@ -104,11 +104,12 @@ impl StdDisk {
         if matches!(handle.direct, Direct::Untried) {
             // Another program may have put another file under the name.
             let id = |file: &File| links::fstat(file).ok().map(|found| found.id);
-            let opened = self.directory.get()?.open_direct(&file.to_string()).ok();
-            handle.direct =
-                opened.filter(|direct| id(direct) == id(&handle.file)).map_or(Direct::Refused, Direct::Open);
+            let syncs = honours_dsync(&handle.file);
+            let opened = self.directory.get()?.open_direct(&file.to_string(), syncs).ok();
+            let opened = opened.filter(|direct| id(direct) == id(&handle.file));
+            handle.direct = opened.map_or(Direct::Refused, |direct| Direct::Open((direct, syncs)));
         }
-        let Direct::Open(direct) = &handle.direct else { return Ok(false) };
+        let Direct::Open((direct, _)) = &handle.direct else { return Ok(false) };
         match direct.write_all_at(blocks, offset) {
             Err(error) if is_refusal(&error) => {
                 handle.direct = Direct::Refused;
@@ -123,6 +124,11 @@ impl StdDisk {
             check.len_min = check.len_min.max(len);
         }
     }
+}
+
+/// Fails unless the pruned `file` may be overwritten.
+pub(super) fn check_reusable(file: &File) -> io::Result<()> {
+    check_unused(&links::of_stat(&rustix::fs::fstat(file)?), is_exclusive(file))
 }
 
 #[cfg(target_os = "linux")]

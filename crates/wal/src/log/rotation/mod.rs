@@ -157,7 +157,7 @@ enum Step {
 /// How a file is extended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fill {
-    /// Writing real zeros only pays if syncs are frequent.
+    /// The space is only reserved, if the driver can. Writing real zeros only pays if syncs are frequent.
     Hole,
     /// Zeros, for a driver without block operations.
     PlainZeros,
@@ -219,21 +219,29 @@ impl Log {
         }
     }
 
-    /// If the running rotation was opening a free file, makes it create a new file instead, and returns true.
+    /// If the running rotation was opening a free file, makes it use another file instead, and returns true.
     pub(super) fn give_up_free_file(&mut self) -> bool {
         let Some(rotation) = self.rotator.running.as_mut().filter(|rotation| rotation.done == 0) else {
             return false;
         };
         let Some(file) = rotation.source.free_file() else { return false };
-        rotation.source = Source::New;
+        rotation.source = self.pending_ops.removals.take_free().map_or(Source::New, Source::Free);
         self.pending_ops.removals.add(vec![file]);
         true
     }
 
     /// The lengths of a pruned file that are worth recycling. A short file would be mostly new.
     pub(super) fn useful_free_bytes(&self) -> RangeInclusive<u64> {
-        let capacity = self.options.segment_bytes;
-        (capacity / 2).min(capacity.saturating_sub(FREE_ZEROS_BYTES_MAX))..=capacity
+        let capacity = self.next_capacity();
+        (capacity / 2).min(capacity.saturating_sub(FREE_ZEROS_BYTES_MAX))..=self.options.segment_bytes
+    }
+
+    /// The capacity of the next segment, unless its records need more. It grows only with the records, so a small log
+    /// stays small, however often it is recovered or rotated.
+    fn next_capacity(&self) -> u64 {
+        let Active { end, capacity, .. } = self.active;
+        let wanted = if end >= capacity / 2 { 4 * capacity.next_power_of_two() } else { capacity };
+        wanted.max(FIRST_CAPACITY).min(self.options.segment_bytes)
     }
 
     /// Whether the next segment will be a free file, so that none must be preallocated.
@@ -291,7 +299,7 @@ impl Log {
             first_index,
             prev_end: self.active.end,
             prev_chain: self.active.chain,
-            capacity: self.options.segment_bytes.max(needed.next_multiple_of(ALIGN)).max(with_slack),
+            capacity: self.next_capacity().max(needed.next_multiple_of(ALIGN)).max(with_slack),
             live_first: if request.restarts { first_index } else { self.live_first() },
             head_end,
         };
@@ -318,6 +326,7 @@ impl Log {
             base_lsn: header.base_lsn,
             capacity: header.capacity,
             prev_chain: header.prev_chain,
+            is_recycled: header.is_recycled(),
             stale_end: rotation.stale_end,
             ..Active::durable_until(
                 header.id,
@@ -340,6 +349,7 @@ impl Log {
         self.carried.truncate(self.next_index());
         self.retention.truncate(header.first_index);
         self.pending_ops.set_meta_dirty(true);
+        self.pending_ops.reserve.want(self.reserve_bytes());
         if old.id.get() == 0 {
             return;
         }
@@ -486,6 +496,8 @@ fn frame_header(kind: Kind, index: Index, aux: u64, slot: u16, flags: u8) -> Fra
     }
 }
 
+/// The capacity of the first segment of a log.
+const FIRST_CAPACITY: u64 = 1 << 20;
 /// The size of groups from which new files are not filled with zeros.
 const LARGE_GROUP_BYTES: u64 = 192 << 10;
 /// Maximum number of zeros with which a rotation extends a free file. Appends wait for them.

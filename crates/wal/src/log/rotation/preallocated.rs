@@ -124,13 +124,12 @@ impl Log {
     pub(in crate::log) fn next_inline_spare_op(&mut self) -> Option<Op> {
         let options = &self.options;
         let is_inline = options.commit.is_durable_on_return() && !options.prepares_segments;
-        if !is_inline
-            || options.segment_bytes.min(self.active.capacity) <= SLICE_BYTES
-            || !self.has_spare_op()
-        {
+        let capacity = self.next_capacity();
+        if !is_inline || capacity <= SLICE_BYTES || !self.has_spare_op() {
             return None;
         }
-        let due_bytes = self.active.end.saturating_sub(self.active.capacity / 2) * 5 / 2;
+        let growth = capacity.div_ceil(self.active.capacity);
+        let due_bytes = self.active.end.saturating_sub(self.active.capacity / 2) * 5 / 2 * growth;
         let is_ahead = matches!(self.spare, Spare::Filling(filling) if filling.may_pause(due_bytes));
         (!is_ahead || self.rotator.is_requested()).then(|| self.next_spare_op())
     }
@@ -152,7 +151,7 @@ impl Log {
     fn next_spare_op(&mut self) -> Op {
         let mut filling = match self.spare {
             Spare::Filling(filling) => filling,
-            _ => Filling::new(self.active.id.next(), self.options.segment_bytes, self.fill()),
+            _ => Filling::new(self.active.id.next(), self.next_capacity(), self.fill()),
         };
         if filling.is_between_slices() {
             filling.fill = self.fill();

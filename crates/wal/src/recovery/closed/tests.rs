@@ -56,7 +56,7 @@ fn walk_closed(image: &Image) -> Option<Recovered> {
 
 /// Everything that determines how the log continues.
 fn contents(found: Recovered) -> String {
-    format!("{:?}", Recovered { nonzero_end: 0, ..found })
+    format!("{:?}", Recovered { nonzero_end: 0, evidence_end: 0, ..found })
 }
 
 const CHUNK_SIZES: [usize; 6] = [1, 7, 40, 333, 4096, 1 << 20];

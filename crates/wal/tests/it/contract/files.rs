@@ -230,6 +230,10 @@ impl File for StorageFile {
         false
     }
 
+    fn is_exclusive(&self) -> bool {
+        samestep_os_files::is_exclusive(&*self.file)
+    }
+
     fn link_count(&self) -> Option<u64> {
         self.file.metadata().ok().map(|found| found.nlink())
     }

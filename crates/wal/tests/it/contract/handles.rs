@@ -84,6 +84,10 @@ impl Handle {
         call!(self, append(&payload))
     }
 
+    pub(super) async fn append_batch(&self, payloads: Vec<Vec<u8>>) -> Result<Index, Error> {
+        call!(self, append_batch(&payloads.iter().map(NewRecord::from).collect::<Vec<_>>()))
+    }
+
     pub(super) async fn append_at(&self, index: u64, payload: Vec<u8>) -> Result<Index, Error> {
         call!(self, append(NewRecord::new(&payload).with_index(Index::new(index))))
     }

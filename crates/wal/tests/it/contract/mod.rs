@@ -3,6 +3,7 @@
 //! `tests/processes/forks.rs` has the promises about a fork, which need a process of their own.
 
 mod files;
+mod flips;
 mod handles;
 mod recycling;
 
@@ -17,7 +18,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-use samestep_test_support::HANG_TIMEOUT;
+use samestep_test_support::{HANG_TIMEOUT, size};
 use samestep_wal::{
     AppendError, CommitPolicy, Error, FollowError, Index, OpenOutcome, Options, ReadError, RestartError,
     SlowSync, SnapshotError, Wal,
@@ -74,7 +75,7 @@ fn check(kinds: &[Kind], test: impl AsyncFn(&Bench) + Copy) {
         let root = tempfile::tempdir().unwrap();
         let bench = Bench { kind, root: root.path().to_owned(), control: Control::default() };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-        let bounded = async { tokio::time::timeout(HANG_TIMEOUT, test(&bench)).await };
+        let bounded = async { tokio::time::timeout(HANG_TIMEOUT * size(1, 20), test(&bench)).await };
         LocalSet::new().block_on(&runtime, bounded).expect("the test must not hang");
     }
 }

@@ -64,6 +64,7 @@ pub(super) fn dup3(fd: Fd, target: Fd, flags: Flags) -> Result<i32, Errno> {
 }
 
 pub(super) fn fcntl(fd: Fd, command: i32, argument: Ptr<libc::flock>) -> Result<i32, Errno> {
+    const F_SETSIG: i32 = 10;
     // Most commands take a number in place of the pointer.
     let number = argument.address() as i32;
     let file = match command {
@@ -92,6 +93,10 @@ pub(super) fn fcntl(fd: Fd, command: i32, argument: Ptr<libc::flock>) -> Result<
             with_files(|files| files.notification(file).process = number.cast_unsigned());
             Ok(0)
         }
+        // A file with a path sends a signal only to break a lease.
+        F_SETSIG if with_files(|files| files.named(file).is_ok()) => Ok(0),
+        libc::F_SETLEASE if number == libc::F_WRLCK => contents::take_write_lease(file).map(|()| 0),
+        libc::F_SETLEASE if number == libc::F_UNLCK => Ok(0),
         libc::F_GETLK
         | libc::F_SETLK
         | libc::F_SETLKW
