@@ -29,19 +29,27 @@ pub struct WaitList {
     has_budget: bool,
 }
 
-/// The wakers, each in a slot of its own. A free slot names the next free one.
+/// The wakers, each in a slot of its own. A free slot names the next free one. The slots with a waker are linked too, so
+/// that a notification costs nothing for the others.
 #[derive(Debug)]
 struct Slots {
     entries: Vec<Slot>,
-    free: Option<usize>,
-    len: usize,
+    free: Option<u32>,
+    /// The slot that got its waker last.
+    armed: Option<u32>,
+    len: u32,
 }
 
 #[derive(Debug)]
 enum Slot {
-    /// A waiting task. It has no waker if it was notified and not polled since.
-    Waiting(Option<Waker>),
-    Free(Option<usize>),
+    Armed {
+        waker: Waker,
+        before: Option<u32>,
+        after: Option<u32>,
+    },
+    /// The task was notified, and not polled since.
+    Notified,
+    Free(Option<u32>),
 }
 
 impl Default for WaitList {
@@ -66,7 +74,7 @@ impl WaitList {
 
     pub(crate) const fn with_reason(reason: WaitReason) -> Self {
         Self {
-            slots: RefCell::new(Slots { entries: Vec::new(), free: None, len: 0 }),
+            slots: RefCell::new(Slots { entries: Vec::new(), free: None, armed: None, len: 0 }),
             reason,
             has_budget: true,
         }
@@ -78,10 +86,11 @@ impl WaitList {
     ///
     /// If `visit` changes this list, for example with [`Self::notify`].
     pub fn each(&self, mut visit: impl FnMut(&Waker)) {
-        for slot in &self.slots.borrow().entries {
-            if let Slot::Waiting(Some(waker)) = slot {
-                visit(waker);
-            }
+        let slots = self.slots.borrow();
+        let mut next = slots.armed;
+        while let Some(Slot::Armed { waker, after, .. }) = next.map(|index| &slots.entries[index as usize]) {
+            visit(waker);
+            next = *after;
         }
     }
 
@@ -95,16 +104,17 @@ impl WaitList {
     pub fn notify(&self) {
         // The wakers are called after the borrow has ended, because they may use this list. Mostly one task waits, for
         // which no memory is allocated.
-        let (mut first, mut others) = (None, Vec::new());
-        for slot in &mut self.slots.borrow_mut().entries {
-            let Slot::Waiting(waker) = slot else { continue };
-            let Some(waker) = waker.take() else { continue };
-            match first {
-                None => first = Some(waker),
-                Some(_) => others.push(waker),
-            }
+        let mut slots = self.slots.borrow_mut();
+        let Some(first) = slots.take_armed() else { return };
+        if slots.armed.is_none() {
+            drop(slots);
+            return wake(first.1);
         }
-        first.into_iter().chain(others).for_each(wake);
+        let mut all: Vec<_> =
+            std::iter::once(first).chain(std::iter::from_fn(|| slots.take_armed())).collect();
+        drop(slots);
+        all.sort_unstable_by_key(|(index, _)| *index);
+        all.into_iter().for_each(|(_, waker)| wake(waker));
     }
 
     /// Waits until `check` returns `Some`, and returns the value. Calls `check` immediately, and again after each
@@ -148,45 +158,131 @@ impl WaitList {
 }
 
 impl Slots {
-    fn insert(&mut self) -> usize {
-        self.len += 1;
+    fn insert(&mut self) -> u32 {
+        self.len = self.len.checked_add(1).expect("fewer than 2^32 tasks must wait");
         let Some(index) = self.free else {
-            self.entries.push(Slot::Waiting(None));
-            return self.entries.len() - 1;
+            self.entries.push(Slot::Notified);
+            return self.len - 1;
         };
-        let Slot::Free(next) = std::mem::replace(&mut self.entries[index], Slot::Waiting(None)) else {
+        let Slot::Free(next) = std::mem::replace(&mut self.entries[index as usize], Slot::Notified) else {
             unreachable!("a used slot is on the free list");
         };
         self.free = next;
         index
     }
 
-    fn replace(&mut self, index: usize, waker: Waker) -> Slot {
-        std::mem::replace(&mut self.entries[index], Slot::Waiting(Some(waker)))
+    /// Returns the waker that the slot had.
+    fn replace(&mut self, index: u32, waker: Waker) -> Option<Waker> {
+        let replaced = self.disarm(index);
+        let after = self.armed.replace(index);
+        if let Some(Slot::Armed { before, .. }) = self.slot(after) {
+            *before = Some(index);
+        }
+        self.entries[index as usize] = Slot::Armed { waker, before: None, after };
+        replaced
     }
 
-    fn remove(&mut self, index: usize) -> Slot {
+    fn remove(&mut self, index: u32) -> Option<Waker> {
+        let waker = self.disarm(index);
         self.len -= 1;
-        let next = self.free.replace(index);
-        std::mem::replace(&mut self.entries[index], Slot::Free(next))
+        self.entries[index as usize] = Slot::Free(self.free.replace(index));
+        if self.len == 0 && self.entries.len() > SLOTS_KEPT_MAX {
+            self.entries = Vec::new();
+            self.free = None;
+        }
+        waker
+    }
+
+    fn take_armed(&mut self) -> Option<(u32, Waker)> {
+        let index = self.armed?;
+        Some((index, self.disarm(index).expect("a linked slot must have a waker")))
+    }
+
+    /// Takes the waker out of a used slot.
+    fn disarm(&mut self, index: u32) -> Option<Waker> {
+        let slot = std::mem::replace(&mut self.entries[index as usize], Slot::Notified);
+        let Slot::Armed { waker, before, after } = slot else { return None };
+        match self.slot(before) {
+            Some(Slot::Armed { after: link, .. }) => *link = after,
+            _ => self.armed = after,
+        }
+        if let Some(Slot::Armed { before: link, .. }) = self.slot(after) {
+            *link = before;
+        }
+        Some(waker)
+    }
+
+    fn slot(&mut self, index: Option<u32>) -> Option<&mut Slot> {
+        Some(&mut self.entries[index? as usize])
     }
 }
 
 /// A task in the list, until it is dropped.
 struct Waiting<'a> {
     list: &'a WaitList,
-    index: usize,
+    index: u32,
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        let slot = self.list.slots.borrow_mut().remove(self.index);
+        let waker = self.list.slots.borrow_mut().remove(self.index);
         // After the borrow has ended, because dropping a waker may run any code.
-        drop(slot);
+        drop(waker);
     }
 }
 
 /// Ignores a panic of the waker, because the tasks that wait behind it must be woken too.
 pub(crate) fn wake(waker: Waker) {
     let _printed_by_the_hook = catch_unwind(AssertUnwindSafe(|| waker.wake()));
+}
+
+/// An empty list with more slots frees them.
+const SLOTS_KEPT_MAX: usize = 1024;
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU32, Ordering};
+    use std::task::{Context, Wake, Waker};
+
+    use super::{SLOTS_KEPT_MAX, WaitList};
+
+    #[derive(Default)]
+    struct Wakes(AtomicU32);
+
+    impl Wake for Wakes {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    #[test]
+    fn a_burst_leaves_only_its_remaining_waiters_and_then_no_memory() {
+        let (list, is_over) = (WaitList::new(), Cell::new(false));
+        let wait = |_| {
+            let (mut future, wakes) = (Box::pin(list.until_true(|| is_over.get())), Arc::<Wakes>::default());
+            for _ in 0..2 {
+                assert!(
+                    future
+                        .as_mut()
+                        .poll(&mut Context::from_waker(&Waker::from(Arc::clone(&wakes))))
+                        .is_pending()
+                );
+            }
+            (Some(future), wakes)
+        };
+        let mut waiters: Vec<_> = (0..2 * SLOTS_KEPT_MAX).map(wait).collect();
+        let stays = |number: usize| [1, 2, 700].contains(&number);
+        for (_, (future, _)) in waiters.iter_mut().enumerate().filter(|(number, _)| !stays(*number)) {
+            *future = None;
+        }
+        list.notify();
+        list.notify();
+        for (number, (_, wakes)) in waiters.iter().enumerate() {
+            assert_eq!(wakes.0.load(Ordering::Relaxed), u32::from(stays(number)), "{number}");
+        }
+        drop(waiters);
+        assert_eq!(list.slots.borrow().entries.capacity(), 0);
+    }
 }
