@@ -12,7 +12,7 @@ use samestep_lmdb_replay::lock::{self, ProcessIds};
 use samestep_lmdb_replay::machine::{Budget, NockMachine};
 use samestep_lmdb_replay::vere::StoredEvent;
 use samestep_lmdb_replay::{EpochLog, EpochWriter, Index, Layout, Machine, WriteOptions};
-use samestep_noun::Noun;
+use samestep_noun::{Atom, Noun, Skimmer};
 use serde_json::{Value, json};
 
 use crate::{Result, disk, mapped};
@@ -30,6 +30,9 @@ pub(crate) struct LmdbArgs {
     /// workspace.
     #[arg(long)]
     dir: Option<PathBuf>,
+    /// Add a packet of this many bytes to each event. The log then has fewer events, and at most about 250 MB.
+    #[arg(long, default_value_t = 0)]
+    packet_bytes: usize,
 }
 
 /// One measurement, in this process.
@@ -56,6 +59,8 @@ enum Measurement {
     WalkTenth,
     /// Our reader, with each value cued and the mug of each job computed.
     Verify,
+    /// Our reader, with the noun of each job checked as `verify` does.
+    Skim,
     /// Cue the jams of the first 100,000 events.
     Cue,
     /// Jam the nouns of the first 100,000 events.
@@ -66,12 +71,13 @@ enum Measurement {
     Open,
 }
 
-const MEASUREMENTS: [Measurement; 9] = [
+const MEASUREMENTS: [Measurement; 10] = [
     Measurement::CLoop,
     Measurement::Heed,
     Measurement::Walk,
     Measurement::WalkTenth,
     Measurement::Verify,
+    Measurement::Skim,
     Measurement::Cue,
     Measurement::Jam,
     Measurement::Nock,
@@ -80,7 +86,9 @@ const MEASUREMENTS: [Measurement; 9] = [
 
 pub(crate) fn run(args: &LmdbArgs) -> Result<()> {
     let scratch = disk::scratch(args.dir.as_deref())?;
-    prepare(scratch.path(), if args.quick { 2_000 } else { 1_000_000 }, if args.quick { 20 } else { 1_000 })?;
+    let events =
+        if args.quick { 2_000 } else { 1_000_000.min(240_000_000 / args.packet_bytes.max(1) as u64) };
+    prepare(scratch.path(), events, if args.quick { 20 } else { 1_000 }, args.packet_bytes)?;
     let rounds = args.rounds.unwrap_or(if args.quick { 1 } else { 5 });
     print(&rounds::run(rounds as usize, &MEASUREMENTS, |_, measurement| {
         measure(*measurement, scratch.path())
@@ -114,6 +122,15 @@ pub(crate) fn run_one(args: &LmdbOneArgs) -> Result<()> {
                 let event = StoredEvent::decode(value)?;
                 totals.take(value);
                 totals.sum = totals.sum.wrapping_add(Noun::cue(event.jam)?.mug().into());
+                Ok(())
+            })?;
+            started.elapsed()
+        }
+        Measurement::Skim => {
+            let mut skimmer = Skimmer::default();
+            walk(&large, |value| {
+                totals.take(value);
+                skimmer.first_of_tuple(StoredEvent::decode(value)?.jam, 4).ok_or("an event is no job")?;
                 Ok(())
             })?;
             started.elapsed()
@@ -158,37 +175,41 @@ impl Totals {
     }
 }
 
-fn prepare(dir: &Path, events: u64, epochs: u64) -> Result<()> {
+fn prepare(dir: &Path, events: u64, epochs: u64, packet_bytes: usize) -> Result<()> {
     let large = dir.join("large");
-    write(&large, 0, events, 1)?;
-    write(&dir.join("tenth"), 0, events / 10, 1)?;
+    write(&large, 0, events, packet_bytes)?;
+    write(&dir.join("tenth"), 0, events / 10, packet_bytes)?;
     for number in 0..epochs {
-        write(&dir.join("epochs"), number, number + 1, 1)?;
+        write(&dir.join("epochs"), number, number + 1, 0)?;
     }
     Ok(())
 }
 
 /// Writes an epoch with the events from `number + 1` to `last`.
-fn write(root: &Path, number: u64, last: u64, mug: u32) -> Result<()> {
+fn write(root: &Path, number: u64, last: u64, packet_bytes: usize) -> Result<()> {
     let dir = root.join(Layout::VERE.epoch_name(number));
     fs::create_dir_all(&dir)?;
     let guard = lock::write(&root.join(".lock"), ProcessIds::Honour)?;
     let options = WriteOptions { map_bytes: 1 << 32 };
     let mut writer = EpochWriter::create(&dir, number, Layout::VERE, options, &guard)?;
+    let packet = Noun::cord(&"p".repeat(packet_bytes));
     let numbers: Vec<u64> = (number + 1..=last).collect();
     for batch in numbers.chunks(10_000) {
-        let values = batch.iter().map(|number| StoredEvent { mug, jam: &job(*number).jam() }.encode());
+        let values =
+            batch.iter().map(|number| StoredEvent { mug: 1, jam: &job(*number, &packet).jam() }.encode());
         writer.append(values.collect::<Vec<_>>())?;
     }
     Ok(())
 }
 
 /// Makes an event like those of a real ship: a date, a wire, and a card with some data.
-fn job(number: u64) -> Noun {
-    let date = (0x8000_0000_u64 + number, number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+fn job(number: u64, packet: &Noun) -> Noun {
+    let date = Atom::from_u128(
+        u128::from((1 << 63) + number) << 64 | u128::from(number.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
+    );
     let wire = Noun::list(["g", "talk", "poke", "hall"]);
     let data: Vec<u64> = (0..number % 16).map(|item| item.wrapping_mul(number) & 0xffff).collect();
-    Noun::from((Noun::from(date), wire, Noun::cord("helm-hi"), Noun::list(data)))
+    Noun::from((Noun::from(date), wire, Noun::cord("helm-hi"), packet.clone(), Noun::list(data)))
 }
 
 fn walk(dir: &Path, mut seen: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {

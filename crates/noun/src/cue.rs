@@ -54,11 +54,13 @@ pub struct CueLimits {
 /// Allows 1 GiB.
 impl Default for CueLimits {
     fn default() -> Self {
-        Self { memory_bytes_max: 1 << 30 }
+        Self { memory_bytes_max: Self::DEFAULT_BYTES }
     }
 }
 
 impl CueLimits {
+    pub(crate) const DEFAULT_BYTES: usize = 1 << 30;
+
     /// Limits with at most `memory_bytes_max` bytes of memory.
     pub const fn new(memory_bytes_max: usize) -> Self {
         Self { memory_bytes_max }
@@ -233,6 +235,8 @@ impl Cue<'_> {
     }
 }
 
+/// The most memory per byte of a jam: a byte can begin four cells.
+pub(crate) const MEMORY_PER_JAM_BYTE_MAX: usize = 4 * (START_COST + OPEN_COST + CELL_COST);
 /// The first capacity of the decoder's tables.
 const TABLE_ENTRIES: usize = 32;
 /// Below this memory limit, the tables start empty, because their first capacity is not charged.

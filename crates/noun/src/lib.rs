@@ -24,6 +24,7 @@ mod nock;
 mod noun;
 mod parse;
 mod show;
+mod skim;
 mod table;
 
 pub use atom::{Atom, LeBytes};
@@ -35,3 +36,4 @@ pub use nock::{
 };
 pub use noun::{Items, Noun};
 pub use parse::{ParseNounError, ParseNounErrorKind};
+pub use skim::Skimmer;

@@ -33,8 +33,10 @@ pub(crate) struct Cursor<R: ?Sized> {
     current: Node,
     /// The pages around the leaf.
     window: Window,
-    /// The current value, if it is on overflow pages.
-    overflow_value: Vec<u8>,
+    /// The pages around the last overflow value that was not in `window`.
+    values: Window,
+    /// The first page of the current value and their number, if it is on overflow pages.
+    overflow: (u64, u64),
     previous: PreviousKey,
     /// Number of entries since the start of the tree. `None` if the walk began elsewhere.
     count: Option<u64>,
@@ -96,7 +98,8 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
             leaf: Leaf::default(),
             current: Node::default(),
             window: Window::new(),
-            overflow_value: Vec::new(),
+            values: Window::new(),
+            overflow: (0, 0),
             previous: PreviousKey::None,
             count: Some(0),
             pages,
@@ -197,7 +200,11 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
         let page = &self.window.bytes()[self.leaf.offset..];
         let node = &self.current;
         let is_overflow = node.flags & BIG_DATA != 0;
-        let value = if is_overflow { self.overflow_value.as_slice() } else { &page[node.inline()] };
+        let value = if is_overflow {
+            &self.overflow_pages()[PAGE_HEADER_BYTES..][..node.value_bytes as usize]
+        } else {
+            &page[node.inline()]
+        };
         Entry { page: self.leaf.page, flags: node.flags, key: &page[node.key()], value }
     }
 
@@ -294,17 +301,20 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
         if u64::from(value_bytes) > self.pages.limits.value_bytes_max {
             return Err(self.too_long(value_bytes));
         }
-        self.overflow_value.clear();
-        self.overflow_value.resize(value_bytes_needed, 0);
-        if let Some(bytes) = self.window.get(&self.pages, number, page_count) {
-            self.overflow_value.copy_from_slice(&bytes[..value_bytes_needed]);
-        } else {
-            self.pages.read(number, &mut self.overflow_value)?;
+        if self.window.get(&self.pages, number, page_count).is_none() {
+            self.values.load_value(&self.pages, number, page_count)?;
         }
-        check_overflow(&self.overflow_value, number, value_bytes, page_count)
+        self.overflow = (number, page_count);
+        check_overflow(self.overflow_pages(), number, value_bytes, page_count)
             .map_err(|problem| self.corrupt(number, problem))?;
-        self.overflow_value.drain(..PAGE_HEADER_BYTES);
         Ok(())
+    }
+
+    fn overflow_pages(&self) -> &[u8] {
+        let (first, count) = self.overflow;
+        let pages =
+            [&self.window, &self.values].into_iter().find_map(|window| window.get(&self.pages, first, count));
+        pages.expect("the current value must be in memory")
     }
 
     fn check_number(&self, number: u64) -> Result<(), ReadError> {

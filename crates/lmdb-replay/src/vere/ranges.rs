@@ -9,7 +9,11 @@ pub(crate) struct Ranges(BTreeMap<u64, u64>);
 
 impl Ranges {
     pub(crate) fn insert(&mut self, number: u64) {
-        self.insert_range(number, number);
+        // Most numbers continue the last range.
+        match self.0.last_entry() {
+            Some(mut last) if last.get().checked_add(1) == Some(number) => *last.get_mut() = number,
+            _ => self.insert_range(number, number),
+        }
     }
 
     /// Adds the numbers from `first` to `last`. If `last` is less than `first`, adds nothing.

@@ -4,7 +4,7 @@ use crate::lmdb::error::ReadError;
 use crate::lmdb::pages::Pages;
 use crate::lmdb::read_at::ReadAt;
 
-/// The last run of pages that was read. It has at most [`RUN_BYTES_MAX`] bytes, or one page if that is larger.
+/// The last run of pages that was read. It has at most [`RUN_BYTES_MAX`] bytes, or one page or value if that is larger.
 #[derive(Debug)]
 pub(crate) struct Window {
     /// Begins with the run. It never shrinks, as a larger one is filled with zeros first.
@@ -45,15 +45,50 @@ impl Window {
             // The meta pages are not part of any tree.
             let first = first.max(2).min(page);
             let count = (page - first + self.run).min(pages.count - first);
-            self.count = 0;
-            let run_bytes = usize::try_from(count).expect("pages must fit into memory") * page_bytes;
-            if self.bytes.len() < run_bytes {
-                self.bytes = vec![0; run_bytes];
-            }
-            pages.read(first, &mut self.bytes[..run_bytes])?;
-            (self.first, self.count) = (first, count);
+            self.read(pages, first, count)?;
         }
         Ok(usize::try_from(page - self.first).expect("pages must fit into memory") * page_bytes)
+    }
+
+    /// Loads the `count` pages of a value from `page` on, which must be in the file. If the values follow each other, this
+    /// reads ahead.
+    pub(crate) fn load_value<R: ReadAt + ?Sized>(
+        &mut self,
+        pages: &Pages<R>,
+        page: u64,
+        count: u64,
+    ) -> Result<(), ReadError> {
+        if self.get(pages, page, count).is_some() {
+            return Ok(());
+        }
+        let run_max = (RUN_BYTES_MAX / pages.page_bytes).max(1) as u64;
+        let is_near = (self.first..self.first + self.count + LOOKBACK_PAGES).contains(&page);
+        self.run = if is_near { (self.run * 4).min(run_max) } else { 1 };
+        // A whole number of such values, so that none is read twice.
+        let ahead = (self.run / count * count).min(pages.count - page);
+        if ahead > count && self.read(pages, page, ahead).is_ok() {
+            return Ok(());
+        }
+        // A bad sector of a later value must not make this one unreadable.
+        self.read(pages, page, count)
+    }
+
+    fn read<R: ReadAt + ?Sized>(
+        &mut self,
+        pages: &Pages<R>,
+        first: u64,
+        count: u64,
+    ) -> Result<(), ReadError> {
+        self.count = 0;
+        let run_bytes = usize::try_from(count).expect("pages must fit into memory") * pages.page_bytes;
+        if self.bytes.len() < run_bytes {
+            // The old bytes are freed first, because a value can be large.
+            self.bytes = Vec::new();
+            self.bytes = vec![0; run_bytes];
+        }
+        pages.read(first, &mut self.bytes[..run_bytes])?;
+        (self.first, self.count) = (first, count);
+        Ok(())
     }
 
     /// The `count` pages from `page` on, if all of them are in the run.

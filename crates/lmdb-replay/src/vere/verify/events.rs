@@ -1,6 +1,6 @@
 //! Checks the events of one data file.
 
-use samestep_noun::{CueError, Noun};
+use samestep_noun::{CueError, Noun, Skimmer};
 
 use crate::vere::event::{StoredEvent, zero_pages};
 use crate::vere::finding::Problem;
@@ -25,11 +25,20 @@ pub(super) struct Events {
     now: Option<(u128, u64)>,
     /// The last event with a mug.
     mugged: Option<u64>,
+    skimmer: Skimmer,
 }
 
 impl Events {
     pub(super) fn new(first: Option<u64>, life: u64) -> Self {
-        Self { expected: first, life, count: 0, read: Ranges::default(), now: None, mugged: None }
+        Self {
+            expected: first,
+            life,
+            count: 0,
+            read: Ranges::default(),
+            now: None,
+            mugged: None,
+            skimmer: Skimmer::default(),
+        }
     }
 
     pub(super) fn count(&self) -> u64 {
@@ -111,16 +120,18 @@ impl Events {
 
     /// Events of the boot sequence can be any nouns. Later ones are jobs with a date.
     fn noun(&mut self, number: u64, jam: &[u8]) -> Option<Problem> {
-        let job = if number <= self.life {
+        let now = if number <= self.life {
             Noun::cue(jam).map(|_| None).map_err(JobError::from)
+        } else if let Some(now) = self.skimmer.first_of_tuple(jam, JOB_ITEMS) {
+            Ok(Some(now))
         } else {
-            Job::cue(jam).map(Some)
+            Job::cue(jam).map(|job| Some(job.now))
         };
-        match job {
+        match now {
             Ok(None) => None,
-            Ok(Some(job)) => {
-                let before = self.now.filter(|(now, _)| job.now < *now).map(|(_, before)| before);
-                self.now = Some((job.now, number));
+            Ok(Some(now)) => {
+                let before = self.now.filter(|(last, _)| now < *last).map(|(_, before)| before);
+                self.now = Some((now, number));
                 before.map(|before| Problem::Date { number, before })
             }
             // Memory ran out here. The event may be sound.
@@ -141,3 +152,6 @@ impl Events {
         }
     }
 }
+
+/// A job is `[now wire tag data]`.
+const JOB_ITEMS: usize = 4;
