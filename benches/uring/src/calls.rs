@@ -5,13 +5,13 @@ use std::thread;
 
 use samestep_bench_harness::{Sample, Stopwatch};
 use samestep_provider_traits::{Providers, TaskProvider};
-use samestep_uring_rt::{DriverChoice, Runtime, run_shards};
+use samestep_uring_rt::{Runtime, run_shards};
 
 use crate::peers::{Peer, Setup};
 
 /// Each of 64 tasks per shard has the next shard compute `count` numbers by `submit_to`.
 pub(crate) fn of_ours(shards: usize, count: u64) -> Sample {
-    let builder = Runtime::builder().driver(DriverChoice::RingOrThreads);
+    let builder = Runtime::builder();
     measure(shards, count, || {
         let ended = run_shards(shards, &builder, move |shard| async move {
             let world = shard.providers("/", 1).expect("the root is a directory");

@@ -11,6 +11,7 @@ use rustix::buffer::spare_capacity;
 use rustix::event::epoll;
 
 use crate::http::{self, Load};
+use crate::ordinary::PIPELINE_REQUESTS;
 use crate::peers::ECHO_BYTES;
 use crate::{Result, system, websocket};
 
@@ -19,6 +20,8 @@ use crate::{Result, system, websocket};
 pub(crate) enum Kind {
     /// Send 64 bytes over each connection, wait for the echo, and send the next 64.
     Echo,
+    /// Like `echo`, with 16 times these bytes at once.
+    Pipeline,
     /// Connect, wait until the server closes the connection, and connect again.
     Connect,
     /// Send short HTTP requests.
@@ -42,7 +45,14 @@ pub(crate) fn run(kind: Kind, port: u16, connections: u64, requests: u64) -> Res
     system::raise_descriptors();
     let http = |load| http::client::run(load, port, connections, requests);
     match kind {
-        Kind::Echo => echo(port, connections, requests),
+        Kind::Echo => echo(port, connections, requests, |payload, sent, expected| {
+            sent.extend(payload);
+            expected.extend(payload);
+        }),
+        Kind::Pipeline => echo(port, connections, requests, |payload, sent, expected| {
+            (0..PIPELINE_REQUESTS).for_each(|_| sent.extend(payload));
+            expected.clone_from(sent);
+        }),
         Kind::Connect => connect(port, connections, requests),
         Kind::HttpSmall => http(Load::Small),
         Kind::HttpConnect => http(Load::Connect),
@@ -95,7 +105,7 @@ impl Connection<'_> {
 
     /// Reads the available bytes, and returns whether the answer is complete.
     fn receive(&mut self) -> io::Result<bool> {
-        let mut bytes = [0; 2 * ECHO_BYTES];
+        let mut bytes = [0; 16 * ECHO_BYTES];
         let count = match self.stream.read(&mut bytes) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
             count => count?,
@@ -108,7 +118,7 @@ impl Connection<'_> {
     }
 }
 
-fn echo(port: u16, connections: u64, requests: u64) -> Result<()> {
+fn echo(port: u16, connections: u64, requests: u64, framing: Framing) -> Result<()> {
     let mut streams = Vec::new();
     for number in 0..connections {
         pace(number);
@@ -116,10 +126,7 @@ fn echo(port: u16, connections: u64, requests: u64) -> Result<()> {
     }
     let exchange = Exchange::new(&streams)?;
     wait_for_start()?;
-    print_latencies(exchange.run(requests, |payload, sent, expected| {
-        sent.extend(payload);
-        expected.extend(payload);
-    })?);
+    print_latencies(exchange.run(requests, framing)?);
     Ok(())
 }
 

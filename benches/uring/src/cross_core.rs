@@ -3,7 +3,7 @@
 use std::thread;
 
 use samestep_bench_harness::{Sample, Stopwatch};
-use samestep_uring_rt::{DriverChoice, Runtime, run_shards};
+use samestep_uring_rt::{Runtime, run_shards};
 
 use crate::peers::{Peer, SPIN, Setup};
 use crate::system;
@@ -50,7 +50,7 @@ pub(crate) fn ping_pong<P: Peer>(waiting: WaitMode, answering: Responder, count:
 
 /// Has the other shard compute the next number by `submit_to`, `count` times.
 pub(crate) fn calls_of_ours(waiting: WaitMode, count: u64) -> Sample {
-    let mut builder = Runtime::builder().driver(DriverChoice::RingOrThreads);
+    let mut builder = Runtime::builder();
     if waiting == WaitMode::Awake {
         builder = builder.spin_before_park(SPIN);
     }

@@ -14,6 +14,7 @@ mod http;
 mod idle;
 mod net;
 mod one;
+mod ordinary;
 mod pages;
 mod peers;
 mod raw;

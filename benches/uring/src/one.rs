@@ -8,6 +8,7 @@ use samestep_bench_harness::Sample;
 use crate::Result;
 use crate::cross_core::Responder;
 use crate::files::{self, Direction, SyncMode};
+use crate::ordinary::{self, Job};
 use crate::peers::{self, Ours, Peer, Setup, fio};
 #[cfg(feature = "peers")]
 use crate::peers::{Compio, Glommio, Monoio, Tokio, TokioUring};
@@ -29,6 +30,13 @@ pub(crate) fn measure(row: &Row, subject: Subject, size: u64, dir: &Path) -> Res
     let figures = match (subject, row.work) {
         (Subject::Baseline, work) => raw::run(work, size, dir)?,
         (Subject::Fio, work) => fio::run(work, size, dir)?,
+        (subject, Work::Ordinary(job)) => run_ordinary(subject, job, size, dir),
+        #[cfg(feature = "peers")]
+        (Subject::Ours, Work::Axum) => Ours::run(Setup::Timers, |ours| ordinary::axum::on_ours(ours, size)),
+        #[cfg(feature = "peers")]
+        (Subject::Tokio, Work::Axum) => {
+            Tokio::run(Setup::Timers, |tokio| ordinary::axum::on_tokio(tokio, size))
+        }
         (Subject::Ours, Work::Stream { direction, chunk_kib }) => {
             Ours::run(Setup::Plain, |ours| peers::ours::stream(ours, data, direction, chunk_kib * 1024))
         }
@@ -94,6 +102,27 @@ pub(crate) fn measure(row: &Row, subject: Subject, size: u64, dir: &Path) -> Res
     Ok(figures)
 }
 
+fn run_ordinary(subject: Subject, job: Job, size: u64, dir: &Path) -> Sample {
+    let path = dir.to_owned();
+    #[cfg(feature = "peers")]
+    let setup = if job == Job::Blocking { Setup::Pool } else { Setup::Plain };
+    match subject {
+        Subject::Ours => Ours::run_in(dir, Setup::Plain, |peer| ordinary::run(peer, job, size, path)),
+        Subject::OursVariant => {
+            Ours::run_in(dir, Setup::Threads, |peer| ordinary::run(peer, job, size, path))
+        }
+        #[cfg(feature = "peers")]
+        Subject::Tokio => Tokio::run(setup, |peer| ordinary::run(peer, job, size, path)),
+        #[cfg(feature = "peers")]
+        Subject::Monoio => Monoio::run(setup, |peer| ordinary::run(peer, job, size, path)),
+        #[cfg(feature = "peers")]
+        Subject::Compio => Compio::run(setup, |peer| ordinary::run(peer, job, size, path)),
+        #[cfg(feature = "peers")]
+        Subject::Glommio => Glommio::run(setup, |peer| ordinary::run(peer, job, size, path)),
+        _ => unreachable!("{subject} does no ordinary work"),
+    }
+}
+
 fn run<P: Peer>(work: Work, size: u64, dir: &Path, syncing: SyncMode) -> Sample {
     let (data, zeros) = (dir.join(DATA), dir.join("zeros"));
     match work {
@@ -115,8 +144,8 @@ fn run<P: Peer>(work: Work, size: u64, dir: &Path, syncing: SyncMode) -> Sample 
         Work::PingPong(waiting) => cross_core::ping_pong::<P>(waiting, Responder::AtOnce, size),
         Work::Call(waiting) => cross_core::ping_pong::<P>(waiting, Responder::ByTask, size),
         Work::Calls { .. } => calls::by_channels::<P>(size),
-        Work::Http(_) | Work::HttpShards(_) | Work::WebSocket { .. } => {
-            unreachable!("only some runtimes run hyper")
+        Work::Http(_) | Work::HttpShards(_) | Work::WebSocket { .. } | Work::Axum | Work::Ordinary(_) => {
+            unreachable!("only some runtimes do this work")
         }
         Work::Idle => P::run(Setup::Timers, |peer| tasks::idle(peer, size)),
         Work::MemoryConnections => P::run(Setup::Timers, |peer| net::idle_connections(peer, size)),

@@ -7,6 +7,7 @@ use crate::cross_core::WaitMode;
 use crate::files::Direction;
 use crate::http::Load;
 use crate::http::shards::Design;
+use crate::ordinary::Job;
 
 /// All rows, in the order of the report.
 pub(crate) const ROWS: &[Row] = &[
@@ -215,6 +216,26 @@ pub(crate) const ROWS: &[Row] = &[
             "the same on one shard, which calls itself",
         )
     },
+    ordinary("beside-yields", Job::BesideYields, 300, "requests beside a task that yields every 100 us"),
+    ordinary(
+        "beside-reads",
+        Job::BesideReads,
+        1000,
+        "requests beside a task that reads cached chunks of 64 KiB",
+    ),
+    ordinary(
+        "pipeline",
+        Job::Pipeline,
+        32_000,
+        "64 connections send 16 requests at once; each is answered alone",
+    ),
+    ordinary("two-writes", Job::TwoWrites, 16_000, "64 connections; each reply has a head and a body"),
+    ordinary("open", Job::Open, 4000, "a cached file is opened and closed"),
+    ordinary("read-file", Job::ReadFile, 2000, "a cached file of 3,000 bytes is read by its name"),
+    ordinary("metadata", Job::Metadata, 3000, "the length of a cached file, by its name"),
+    ordinary("append-cached", Job::Append, 3000, "100 bytes are appended, without a sync"),
+    ordinary("blocking", Job::Blocking, 32_000, "64 tasks run short blocking jobs"),
+    row("axum-small", Work::Axum, (50_000, 640), "axum through each `serve`: short requests, 64 connections"),
     row("idle", Work::Idle, (1000, 20), "nothing happens: one timer, a second from now"),
     row("memory-tasks", Work::MemoryTasks, (100_000, 1000), "tasks that wait, with four numbers each"),
     row(
@@ -254,6 +275,8 @@ pub(crate) enum Work {
     Http(Load),
     HttpShards(Design),
     WebSocket { read_buffer_bytes: Option<usize> },
+    Axum,
+    Ordinary(Job),
     PingPong(WaitMode),
     Call(WaitMode),
     Calls { shards: usize },
@@ -319,7 +342,13 @@ impl Work {
             let name = subject.to_string();
             return name == "ours" || name == "tokio" || name == "monoio" && load != Load::UploadToChild;
         }
-        if let Self::WebSocket { .. } = self {
+        if let Self::Ordinary(job) = self {
+            // Our adapter for glommio writes only direct files.
+            let name = subject.to_string();
+            return matches!(name.as_str(), "ours" | "ours-otherwise" | "tokio" | "monoio" | "compio")
+                || name == "glommio" && job != Job::Append;
+        }
+        if let Self::WebSocket { .. } | Self::Axum = self {
             return cfg!(feature = "peers") && matches!(subject.to_string().as_str(), "ours" | "tokio");
         }
         if let Self::Calls { shards } = self {
@@ -360,10 +389,11 @@ impl Work {
                 "connection"
             }
             Self::Http(Load::Upload | Load::UploadToChild) => "MiB",
-            Self::Echo { .. } | Self::Http(_) | Self::HttpShards(_) => "request",
+            Self::Echo { .. } | Self::Http(_) | Self::HttpShards(_) | Self::Axum => "request",
+            Self::Ordinary(job) if job.has_client() => "request",
             Self::WebSocket { .. } => "message",
             Self::PingPong(_) => "round trip",
-            Self::Call(_) | Self::Calls { .. } => "call",
+            Self::Call(_) | Self::Calls { .. } | Self::Ordinary(_) => "call",
             Self::Idle => "millisecond",
         }
     }
@@ -372,8 +402,13 @@ impl Work {
     pub(crate) const fn has_client(self) -> bool {
         matches!(
             self,
-            Self::Echo { .. } | Self::Accept | Self::AcceptBurst | Self::Http(_) | Self::WebSocket { .. }
-        )
+            Self::Echo { .. }
+                | Self::Accept
+                | Self::AcceptBurst
+                | Self::Http(_)
+                | Self::WebSocket { .. }
+                | Self::Axum
+        ) || matches!(self, Self::Ordinary(job) if job.has_client())
     }
 
     /// Number of operations per unit of size.
@@ -410,6 +445,8 @@ impl Work {
             | Self::Http(_)
             | Self::HttpShards(_)
             | Self::WebSocket { .. }
+            | Self::Axum
+            | Self::Ordinary(_)
             | Self::Calls { .. } => "none",
             Self::Echo { .. } => "a bare loop on epoll",
             Self::Accept | Self::AcceptBurst => "a bare loop of blocking calls",
@@ -449,6 +486,7 @@ impl Subject {
             Self::Ours => "ours",
             Self::OursVariant if matches!(work, Work::TimersFire) => "ours, timer_slack 250 us",
             Self::OursVariant if matches!(work, Work::Calls { .. }) => "ours, shard_channel",
+            Self::OursVariant if matches!(work, Work::Ordinary(_)) => "ours, threads driver",
             Self::OursVariant => "ours, write_at and sync_data",
             Self::Fio => "fio",
             #[cfg(feature = "peers")]
@@ -492,6 +530,10 @@ impl fmt::Display for Subject {
 
 const fn row(name: &'static str, work: Work, size: (u64, u64), title: &'static str) -> Row {
     Row { name, work, size, counted: None, title }
+}
+
+const fn ordinary(name: &'static str, job: Job, size: u64, title: &'static str) -> Row {
+    row(name, Work::Ordinary(job), (size, 128), title)
 }
 
 const fn stream(direction: Direction, chunk_kib: usize) -> Work {

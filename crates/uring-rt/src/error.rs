@@ -12,7 +12,7 @@ pub enum StartError {
     #[error(
         "a seccomp filter denies io_uring ({source}): allow io_uring_setup, io_uring_enter and io_uring_register, \
          in Docker with `--security-opt seccomp=unconfined` or your own profile, or use the threads driver \
-         (`DriverChoice::RingOrThreads`)"
+         (`DriverChoice::Threads`)"
     )]
     DeniedBySeccomp {
         /// The error of `io_uring_setup`.
@@ -22,7 +22,7 @@ pub enum StartError {
     #[error(
         "io_uring is switched off by the administrator ({source}): kernel.io_uring_disabled is {value}; \
          set that value to 0 for all users, or to 1 for the group in kernel.io_uring_group, or use the threads driver \
-         (`DriverChoice::RingOrThreads`)"
+         (`DriverChoice::Threads`)"
     )]
     DisabledBySysctl {
         /// The value of `io_uring_disabled`. 1: io_uring is allowed for a group and for privileged processes only. 2:
@@ -34,7 +34,7 @@ pub enum StartError {
     /// The kernel has no io_uring, or lacks a feature that this crate needs.
     #[error(
         "kernel {release} is too old for io_uring, which needs 6.1 or later ({missing} is missing): boot a newer \
-         kernel, or use the threads driver (`DriverChoice::RingOrThreads`)"
+         kernel, or use the threads driver (`DriverChoice::Threads`)"
     )]
     TooOld {
         /// The kernel release, as `uname -r` prints it.
@@ -46,7 +46,7 @@ pub enum StartError {
     #[error(
         "could not lock memory for the ring ({source}): RLIMIT_MEMLOCK is {limit_bytes} bytes for all rings of this \
          user; raise it with `ulimit -l` or `LimitMEMLOCK=64M` in a systemd unit, or use the threads driver \
-         (`DriverChoice::RingOrThreads`)"
+         (`DriverChoice::Threads`)"
     )]
     NoLockedMemory {
         /// The limit on locked memory (`RLIMIT_MEMLOCK`), in bytes. All rings of the user share it.

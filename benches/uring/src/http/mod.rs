@@ -154,4 +154,4 @@ pub(crate) async fn next_chunk(body: &mut Incoming) -> Option<Bytes> {
 
 const MIB: usize = 1 << 20;
 const UPLOAD_BYTES: usize = 8 * MIB;
-const SHORT_REPLY: &[u8] = b"Hello, world!";
+pub(crate) const SHORT_REPLY: &[u8] = b"Hello, world!";

@@ -18,7 +18,7 @@ use hyper::service::service_fn;
 use samestep_bench_harness::{Sample, Stopwatch};
 use samestep_provider_adapters::PollStream;
 use samestep_provider_traits::{Providers, TaskProvider};
-use samestep_uring_rt::{DriverChoice, Runtime, Shard, Sharded, run_shards};
+use samestep_uring_rt::{Runtime, Shard, Sharded, run_shards};
 
 use super::{Load, SHORT_REPLY};
 use crate::net::Client;
@@ -53,7 +53,7 @@ impl Part {
 
 pub(crate) fn on_ours(design: Design, requests: u64) -> Sample {
     measure(requests, move |streams| {
-        let builder = Runtime::builder().driver(DriverChoice::RingOrThreads);
+        let builder = Runtime::builder();
         let (streams, locked) = (Arc::new(Mutex::new(streams)), locked_parts());
         let reads = run_shards(SHARDS, &builder, move |shard| {
             let streams = streams.lock().expect("no shard panics").drain(..CONNECTIONS / SHARDS).collect();

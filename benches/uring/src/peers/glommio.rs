@@ -56,9 +56,7 @@ impl Peer for Glommio {
     {
         let builder = match setup {
             Setup::Spinning(core) => LocalExecutorBuilder::new(Placement::Fixed(core)).spin_before_park(SPIN),
-            Setup::Plain | Setup::Timers | Setup::CoarseTimers => {
-                LocalExecutorBuilder::new(Placement::Unbound)
-            }
+            _ => LocalExecutorBuilder::new(Placement::Unbound),
         };
         builder.make().expect("the runtime starts").run(work(Self))
     }

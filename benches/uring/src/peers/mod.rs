@@ -174,6 +174,11 @@ pub(crate) enum Setup {
     Timers,
     /// Our runtime, with a longer slack of timers.
     CoarseTimers,
+    /// Default settings, with a pool for blocking jobs if that is optional.
+    #[cfg_attr(not(feature = "peers"), expect(dead_code, reason = "only a peer needs it"))]
+    Pool,
+    /// Our runtime, on its threads driver.
+    Threads,
     /// Pinned to this core. Spins for a millisecond before it sleeps, if the runtime can.
     Spinning(usize),
 }

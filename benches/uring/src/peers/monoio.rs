@@ -34,7 +34,10 @@ impl Peer for Monoio {
         F: Future + 'static,
         F::Output: 'static,
     {
-        let builder = RuntimeBuilder::<IoUringDriver>::new();
+        let mut builder = RuntimeBuilder::<IoUringDriver>::new();
+        if setup == Setup::Pool {
+            builder = builder.attach_thread_pool(Box::new(monoio::blocking::DefaultThreadPool::new(4)));
+        }
         if setup == Setup::Timers {
             builder.enable_timer().build().expect("the runtime starts").block_on(work(Self))
         } else {

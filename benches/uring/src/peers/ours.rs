@@ -29,16 +29,44 @@ use crate::system;
 #[derive(Clone)]
 pub(crate) struct Ours {
     world: UringProviders,
+    root: Rc<Path>,
     stats: StatsReader,
 }
 
 impl Ours {
     /// Uses an existing runtime.
     pub(crate) fn on(runtime: &Runtime) -> std::io::Result<Self> {
-        Ok(Self { world: runtime.providers("/", 1)?, stats: runtime.stats_reader() })
+        Ok(Self {
+            world: runtime.providers("/", 1)?,
+            root: Path::new("/").into(),
+            stats: runtime.stats_reader(),
+        })
     }
 
-    #[cfg(feature = "peers")]
+    /// Paths are relative to the root directory of the providers.
+    pub(crate) fn relative<'a>(&self, path: &'a Path) -> &'a Path {
+        path.strip_prefix(&self.root).expect("the path is below the root")
+    }
+
+    /// Like [`Peer::run`], with `dir` as the root of the storage.
+    pub(crate) fn run_in<F: Future>(dir: &Path, setup: Setup, work: impl FnOnce(Self) -> F) -> F::Output {
+        let mut builder = Runtime::builder();
+        match setup {
+            Setup::Spinning(core) => {
+                system::pin(core);
+                builder = builder.spin_before_park(SPIN);
+            }
+            Setup::CoarseTimers => builder = builder.timer_slack(Duration::from_micros(250)),
+            Setup::Threads => builder = builder.driver(DriverChoice::Threads),
+            Setup::Plain | Setup::Timers | Setup::Pool => {}
+        }
+        let runtime = builder.build().expect("the runtime starts, with threads as a fallback");
+        let world = runtime.providers(dir, 1).expect("the root is a directory");
+        let output = runtime.block_on(work(Self { world, root: dir.into(), stats: runtime.stats_reader() }));
+        runtime.shutdown().expect("all has ended");
+        output
+    }
+
     pub(crate) fn world(&self) -> &UringProviders {
         &self.world
     }
@@ -56,19 +84,7 @@ impl Peer for Ours {
         F: Future + 'static,
         F::Output: 'static,
     {
-        let mut builder = Runtime::builder().driver(DriverChoice::RingOrThreads);
-        if let Setup::Spinning(core) = setup {
-            system::pin(core);
-            builder = builder.spin_before_park(SPIN);
-        }
-        if setup == Setup::CoarseTimers {
-            builder = builder.timer_slack(Duration::from_micros(250));
-        }
-        let runtime = builder.build().expect("the runtime starts, with threads as a fallback");
-        let ours = Self::on(&runtime).expect("the root is a directory");
-        let output = runtime.block_on(work(ours));
-        runtime.shutdown().expect("all has ended");
-        output
+        Self::run_in(Path::new("/"), setup, work)
     }
 
     fn spawn(&self, future: impl Future<Output = u64> + 'static) -> Self::Join {
@@ -84,8 +100,7 @@ impl Peer for Ours {
             Access::Cached => OpenOptions::read_write(),
             Access::Direct => OpenOptions::read_write().direct(),
         };
-        // Paths are relative to the root directory of the providers.
-        let path = path.strip_prefix("/").expect("paths are absolute");
+        let path = self.relative(path);
         let is_open = Rc::new(Cell::new(false));
         let waiting = self.spawn(let_threads_run(self.world.clone(), Rc::clone(&is_open)));
         let file = self.world.storage().open(path, options).await.expect("the file is there");

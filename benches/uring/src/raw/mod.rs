@@ -38,7 +38,9 @@ pub(crate) fn run(work: Work, size: u64, dir: &Path) -> Result<Sample> {
         | Work::Http(_)
         | Work::HttpShards(_)
         | Work::Calls { .. }
-        | Work::WebSocket { .. } => {
+        | Work::WebSocket { .. }
+        | Work::Axum
+        | Work::Ordinary(_) => {
             return Err("tasks are a runtime's".into());
         }
     })

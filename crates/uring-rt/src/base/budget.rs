@@ -52,6 +52,12 @@ pub(crate) fn spend() -> bool {
     left > 0
 }
 
+/// The number of operations that the current poll has taken from its budget.
+#[inline]
+pub(crate) fn spent() -> i64 {
+    OPERATIONS.saturating_sub(LEFT.get())
+}
+
 /// Like [`spend`], but yields if no operation is left.
 #[inline]
 pub(crate) fn poll_spend(cx: &Context<'_>) -> Poll<()> {

@@ -15,6 +15,8 @@ pub(crate) enum PreemptReason {
     Preempted = 2,
     /// Operations may be in flight on the latency ring.
     UrgentInFlight = 4,
+    /// The running task has sent on a stream, which may hold bytes back until the end of the poll.
+    HasSent = 8,
 }
 
 impl PreemptFlags {

@@ -42,7 +42,7 @@ use crate::sys::{AwaitMode, Completion, CompletionHandler, Descriptor, Submissio
 ///     JoinHandle, NetworkProvider, Providers, TaskProvider, TcpListener, TcpStream, TimeProvider,
 /// };
 /// use samestep_uring_rt::sync::Gate;
-/// use samestep_uring_rt::{DriverChoice, Runtime, UringListener, UringProviders, UringStream};
+/// use samestep_uring_rt::{Runtime, UringListener, UringProviders, UringStream};
 ///
 /// async fn accept_all(world: UringProviders, listener: UringListener, requests: Gate) -> io::Result<()> {
 ///     loop {
@@ -65,7 +65,7 @@ use crate::sys::{AwaitMode, Completion, CompletionHandler, Descriptor, Submissio
 ///     stream.write_all(request.to_ascii_uppercase()).await.0
 /// }
 ///
-/// let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+/// let runtime = Runtime::new()?;
 /// let world = runtime.providers(".", 7)?;
 /// runtime.block_on(async {
 ///     let listener = world.network().bind_to("127.0.0.1:0").await?;

@@ -68,9 +68,9 @@ use crate::shard::time::UringTime;
 ///
 /// ```
 /// use samestep_provider_traits::{NetworkProvider, Providers, TcpListener, TcpStream, UdpSocket};
-/// use samestep_uring_rt::{DriverChoice, Runtime};
+/// use samestep_uring_rt::Runtime;
 ///
-/// let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+/// let runtime = Runtime::new()?;
 /// let world = runtime.providers(".", 7)?;
 /// let (network, any_port) = (world.network(), "127.0.0.1:0".parse()?);
 /// runtime.block_on(async {

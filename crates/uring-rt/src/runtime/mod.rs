@@ -8,11 +8,11 @@ pub(crate) mod stall_detection;
 
 use std::fmt;
 use std::future::Future;
-use std::io;
+use std::io::{self, Write};
 use std::num::NonZeroU32;
 use std::path::Path;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use crate::base::affinity::pin;
@@ -44,9 +44,9 @@ use crate::sys::{Arena, DmaBuffer, Driver, Heartbeat, KernelRing, Remote, Ring, 
 /// use std::time::Duration;
 ///
 /// use samestep_provider_traits::{Providers, TaskProvider, TimeProvider};
-/// use samestep_uring_rt::{DriverChoice, Runtime};
+/// use samestep_uring_rt::Runtime;
 ///
-/// let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+/// let runtime = Runtime::new()?;
 /// let world = runtime.providers(".", 7)?;
 /// let answer = runtime.block_on(async {
 ///     world.time().sleep(Duration::from_millis(1)).await;
@@ -105,10 +105,11 @@ pub struct RuntimeBuilder {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DriverChoice {
     /// io_uring. If it is not available, [`RuntimeBuilder::build`] returns an error with the reason.
-    #[default]
     Ring,
-    /// io_uring if it is available, otherwise threads. [`RuntimeInfo::why_no_ring`] then returns the reason. All shards
-    /// that one call of [`run_shards`](crate::run_shards) starts use the same driver.
+    /// io_uring if it is available, otherwise threads. The process then prints one warning, and
+    /// [`RuntimeInfo::why_no_ring`] returns the reason. All shards that one call of [`run_shards`](crate::run_shards) starts
+    /// use the same driver.
+    #[default]
     RingOrThreads,
     /// Ordinary system calls, without io_uring. Sockets use epoll, and files are read and written on a few extra
     /// threads.
@@ -131,11 +132,11 @@ pub enum PollChoice {
 }
 
 impl Runtime {
-    /// Creates a runtime on io_uring with the defaults of [`RuntimeBuilder`].
+    /// Creates a runtime with the defaults of [`RuntimeBuilder`]: on io_uring, or on threads if that is not available.
     ///
     /// # Errors
     ///
-    /// [`StartError`], if io_uring is not available. The error has the reason and the remedy.
+    /// [`StartError`], if the system refuses memory or descriptors. The error has the reason and the remedy.
     pub fn new() -> Result<Self, StartError> {
         Self::builder().build()
     }
@@ -269,8 +270,8 @@ impl fmt::Debug for Runtime {
 }
 
 impl RuntimeBuilder {
-    /// Sets whether the runtime uses io_uring or threads. Default: [`DriverChoice::Ring`], which fails if io_uring is
-    /// not available.
+    /// Sets whether the runtime uses io_uring or threads. Default: [`DriverChoice::RingOrThreads`]. To fail if io_uring is
+    /// not available, choose [`DriverChoice::Ring`].
     pub fn driver(self, driver: DriverChoice) -> Self {
         Self { driver, ..self }
     }
@@ -469,7 +470,15 @@ impl RuntimeBuilder {
             DriverChoice::Threads => self.threads_driver(None)?,
             DriverChoice::RingOrThreads => match self.ring_driver(&remote) {
                 Ok(driver) => driver,
-                Err(error) => self.threads_driver(Some(error.to_string()))?,
+                Err(error) => {
+                    static WARNING: Once = Once::new();
+                    let driver = self.threads_driver(Some(error.to_string()))?;
+                    // Unlike `eprintln`, this does not panic if standard error is closed.
+                    WARNING.call_once(|| {
+                        drop(writeln!(io::stderr(), "samestep-uring-rt: running on threads: {error}"))
+                    });
+                    driver
+                }
             },
         };
         info.cpu = cpu;

@@ -30,6 +30,8 @@ struct State {
     jobs: VecDeque<Job>,
     threads: usize,
     idle: usize,
+    /// A thread was woken or started, and has not looked for a job yet.
+    is_waking: bool,
     is_closed: bool,
 }
 
@@ -137,7 +139,17 @@ impl Shared {
             return Err(io::Error::other("the operation failed, because its runtime was shut down"));
         }
         state.jobs.push_back(job);
-        if state.idle >= state.jobs.len() || state.threads == self.threads_max {
+        self.wake_one(state)
+    }
+
+    /// Wakes or starts a thread if jobs wait, unless one is on its way. Each thread calls this before it runs a job. So
+    /// no job waits behind one that blocks, and a few threads serve a burst of short jobs.
+    fn wake_one(self: &Arc<Self>, mut state: MutexGuard<'_, State>) -> io::Result<()> {
+        if state.is_waking || state.jobs.is_empty() || state.idle == 0 && state.threads == self.threads_max {
+            return Ok(());
+        }
+        state.is_waking = true;
+        if state.idle > 0 {
             drop(state);
             self.has_jobs.notify_one();
             return Ok(());
@@ -151,6 +163,7 @@ impl Shared {
         let Err(error) = spawned else { return Ok(()) };
         let mut state = lock(&self.state);
         state.threads -= 1;
+        state.is_waking = false;
         // Another thread may take the job. Without any thread it would never run.
         if state.threads > 0 {
             Ok(())
@@ -162,11 +175,12 @@ impl Shared {
         }
     }
 
-    fn work(&self) {
+    fn work(self: &Arc<Self>) {
         let mut state = lock(&self.state);
+        state.is_waking = false;
         loop {
             if let Some(job) = state.jobs.pop_front() {
-                drop(state);
+                self.wake_one(state).expect("a pool with this thread must accept its jobs");
                 // If its future is gone, the job drops its output.
                 contain::contain(job);
                 state = lock(&self.state);
@@ -180,6 +194,7 @@ impl Shared {
             let (guard, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
             state = guard;
             state.idle -= 1;
+            state.is_waking = false;
             if timeout.timed_out() && state.jobs.is_empty() {
                 break;
             }
@@ -203,12 +218,28 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicU32, Ordering};
-    use std::sync::mpsc;
+    use std::sync::{Arc, Barrier, mpsc};
     use std::task::{Context, Waker};
 
+    use samestep_test_support::HANG_TIMEOUT;
+
     use super::BlockingPool;
+
+    /// Only one thread is woken at a time. If none woke the next, these jobs would wait for each other forever.
+    #[test]
+    fn no_job_waits_behind_one_that_blocks() {
+        let pool = BlockingPool::new(8);
+        for _ in 0..20 {
+            let (barrier, (end, ended)) = (Arc::new(Barrier::new(8)), mpsc::channel());
+            for _ in 0..8 {
+                let (barrier, end) = (Arc::clone(&barrier), end.clone());
+                let job = pool.run(move || end.send(barrier.wait()));
+                let _started = pin!(job).poll(&mut Context::from_waker(Waker::noop()));
+            }
+            (0..8).for_each(|_| _ = ended.recv_timeout(HANG_TIMEOUT).unwrap());
+        }
+    }
 
     /// A host whose name servers do not answer can keep all threads busy. Callers give up and try again meanwhile.
     /// Their old lookups must not delay those of other names.

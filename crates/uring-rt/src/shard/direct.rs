@@ -1,11 +1,54 @@
 //! Work that a task does itself, without waiting for the next turn of the event loop.
 
+use std::future::{Future, poll_fn};
+use std::rc::Weak;
+use std::task::Poll;
+
 use super::{Counters, ShardCore, ring_failure};
 use crate::base::budget;
 use crate::base::preempt_flags::PreemptReason;
 use crate::sys::{RingId, Wait};
 
+/// A stream that has work to do when the task that has sent on it returns from its poll.
+pub(crate) trait AfterPoll {
+    fn poll_ended(&self);
+}
+
 impl ShardCore {
+    /// Whether a file operation may be tried by a system call that cannot block. If others wait, this yields once first.
+    #[inline]
+    pub(crate) fn may_access_cache(&self) -> impl Future<Output = bool> {
+        let mut has_yielded = false;
+        poll_fn(move |cx| {
+            if self.has_direct_calls.get() && !has_yielded && self.should_give_way() {
+                has_yielded = true;
+                self.wake_after_io(cx.waker().clone());
+                return Poll::Pending;
+            }
+            Poll::Ready(self.has_direct_calls.get())
+        })
+    }
+
+    /// Whether operations that cannot block may bypass the ring at all.
+    pub(crate) fn has_direct_calls(&self) -> bool {
+        self.has_direct_calls.get()
+    }
+
+    /// Notifies `stream` at the end of the current poll. Returns `false` if the event loop does not run.
+    pub(crate) fn notify_after_poll(&self, stream: Weak<dyn AfterPoll>) -> bool {
+        if self.is_turning.get() {
+            self.preempt_flags.set(PreemptReason::HasSent);
+            self.after_poll.borrow_mut().push(stream);
+        }
+        self.is_turning.get()
+    }
+
+    #[inline(never)]
+    pub(super) fn end_poll(&self) {
+        let mut streams = self.after_poll.borrow_mut();
+        streams.drain(..).filter_map(|stream| stream.upgrade()).for_each(|stream| stream.poll_ended());
+    }
+
     /// Whether the running task may try an operation on a socket or pipe by a non-blocking system call. If not, the
     /// operation goes through the ring, and other tasks run meanwhile.
     #[inline]
@@ -29,7 +72,7 @@ impl ShardCore {
     pub(crate) fn may_queue_send(&self) -> bool {
         let driver = self.driver.borrow();
         let has_others = !self.queue_now.borrow().is_empty() || driver.has_submissions();
-        has_others && driver.may_be_bypassed() && self.ring_now() == RingId::Main
+        has_others && driver.batches_sends() && self.ring_now() == RingId::Main
     }
 
     /// Sends all operations through the ring from now on, so that it can sample, disturb or refuse them.

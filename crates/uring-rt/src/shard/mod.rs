@@ -3,7 +3,8 @@
 pub(crate) mod blocking_pool;
 pub(crate) mod buffer_arena;
 pub(crate) mod devices;
-mod direct;
+pub(crate) mod direct;
+mod fairness;
 mod info;
 pub(crate) mod locals;
 pub(crate) mod run_queues;
@@ -38,6 +39,8 @@ use crate::error::ShutdownError;
 use crate::shard::blocking_pool::BlockingPool;
 use crate::shard::buffer_arena::Dma;
 use crate::shard::devices::Devices;
+use crate::shard::direct::AfterPoll;
+use crate::shard::fairness::Pace;
 use crate::shard::locals::ShardLocals;
 use crate::shard::run_queues::{DEFAULT_QUEUE, RunQueues, Turn};
 use crate::shard::shares_controller::Controllers;
@@ -73,7 +76,7 @@ pub(crate) struct ShardCore {
     pub(crate) dma: Dma,
     /// The smallest send that uses zero-copy; `None` always copies.
     pub(crate) zero_copy_bytes: Option<usize>,
-    spin: Spin,
+    pub(crate) spin: Spin,
     /// Timers wake the shard only at multiples of this. At least 1.
     timer_slack_ns: Cell<u64>,
     fork_mark: ForkMark,
@@ -97,10 +100,11 @@ pub(crate) struct ShardCore {
     is_dispatching: Cell<bool>,
     /// The number of effects in the last dispatch of reaped completions.
     reaped: Cell<usize>,
-    /// Whether sockets and pipes may bypass the ring, see [`Self::may_call_directly`].
+    /// Whether operations may bypass the ring, see [`Self::may_call_directly`].
     has_direct_calls: Cell<bool>,
-    /// Number of operations that may still be done [at once](Self::may_act_at_once) before the next turn of the loop.
-    at_once_left: Cell<u32>,
+    pace: Pace,
+    /// The streams that the running task has sent on.
+    after_poll: RefCell<Vec<Weak<dyn AfterPoll>>>,
     fired: RefCell<Vec<Option<Waker>>>,
     /// The tasks to wake at the end of the next turn.
     after_io: RefCell<Vec<Waker>>,
@@ -188,7 +192,8 @@ impl ShardCore {
             is_eventfd_read: Cell::new(false),
             is_closed: Cell::new(false),
             is_turning: Cell::new(false),
-            at_once_left: Cell::new(0),
+            pace: Pace::default(),
+            after_poll: RefCell::default(),
             fired: RefCell::default(),
             after_io: RefCell::default(),
             effects: RefCell::default(),
@@ -261,6 +266,7 @@ impl ShardCore {
             let began = has_others.then(|| self.begin_slice(queue));
             let (left_before, mut polls_of_program) = (left, 0);
             let heartbeat = self.heartbeat.get();
+            let mut round_end = if self.pace.is_fast() { None } else { ready.last_id() };
             while left > 0
                 && let Some(task) = ready.pop()
             {
@@ -279,8 +285,12 @@ impl ShardCore {
                     heartbeat.clear_task();
                 }
                 let is_overdue = began.is_some_and(|began| self.is_overdue(began, left_before - left));
-                if flow.is_break() || is_overdue || self.should_end_slice(&ready) {
-                    is_enough = true;
+                is_enough = self.should_end_slice(&ready) || flow.is_break() || is_overdue;
+                if !is_enough && round_end == Some(task.address()) {
+                    is_enough = ready.last().is_some_and(|last| self.should_end_turn(&last));
+                    round_end = ready.last_id();
+                }
+                if is_enough {
                     break;
                 }
             }
@@ -291,6 +301,7 @@ impl ShardCore {
             // Submits an urgent queue's operations now, before other queues get their turns.
             is_enough |= is_urgent && self.driver.borrow().has_submissions();
         }
+        self.note_turn(left == 0);
         flow
     }
 
@@ -403,56 +414,15 @@ impl ShardCore {
         if let Some(since_ns) = idle_since_ns {
             self.spin.note(self.now_ns().saturating_sub(since_ns));
         }
+        self.run_events_first();
         if has_yielders {
             self.after_io.take().into_iter().for_each(contain::wake);
         }
-        self.at_once_left.set(if self.driver.borrow().may_be_bypassed() { AT_ONCE_MAX } else { 0 });
     }
 
     /// Wakes `waker` after the events of the next turn. A shard that is shut down has no further turn.
     pub(crate) fn wake_after_io(&self, waker: Waker) {
         if self.is_closed.get() { waker.wake() } else { self.after_io.borrow_mut().push(waker) }
-    }
-
-    /// Whether the running task may read cached bytes of a file by a plain call. After `AT_ONCE_MAX` such reads per
-    /// turn of the loop, reads go through the ring, so that other tasks run.
-    #[inline]
-    pub(crate) fn may_act_at_once(&self) -> bool {
-        let left = self.at_once_left.get();
-        if left == 0 || self.needs_preempt() {
-            return false;
-        }
-        self.at_once_left.set(left - 1);
-        true
-    }
-
-    /// Spins for a while, if the policy allows it. Returns when the idle time began, or `None` if work arrived.
-    fn spin_until_work(&self) -> Option<u64> {
-        let Some(duration_ns) = self.spin.duration_ns() else { return Some(self.now_ns()) };
-        let due_ns = self.next_event().unwrap_or(u64::MAX);
-        // The first round does not read the clock, which takes as long as the wait for work that arrives at once.
-        let mut since_ns = None;
-        loop {
-            for spin_count in 0..SPINS_PER_CLOCK_READ {
-                let has_work = || spin_count % SPINS_PER_RING_CHECK == 0 && self.driver.borrow().has_work();
-                if self.remote.has_woken() || has_work() {
-                    self.spin.note(since_ns.map_or(0, |since_ns| self.now_ns().saturating_sub(since_ns)));
-                    Counters::count(&self.counters.parks_spared, 1);
-                    return None;
-                }
-                std::hint::spin_loop();
-            }
-            let now_ns = self.now_ns();
-            let since_ns = *since_ns.get_or_insert(now_ns);
-            if now_ns >= due_ns {
-                self.spin.note(now_ns.saturating_sub(since_ns));
-                Counters::count(&self.counters.parks_spared, 1);
-                return None;
-            }
-            if now_ns >= since_ns.saturating_add(duration_ns) {
-                return Some(since_ns);
-            }
-        }
     }
 
     /// Announces that the shard will sleep, and returns for how long. Returns `Wait::No` if work has arrived.
@@ -579,11 +549,14 @@ impl ShardCore {
         self.has_preempting_event()
     }
 
-    /// Like `needs_preempt`, for the loop between two tasks of a queue.
+    /// Like `needs_preempt`, for the loop between two tasks of a queue. Also ends the sends of the last poll.
     #[inline]
     fn should_end_slice(&self, queue: &ReadyList) -> bool {
         if self.preempt_flags.is_idle() {
             return false;
+        }
+        if self.preempt_flags.take(PreemptReason::HasSent) {
+            self.end_poll();
         }
         // If the queue has no more ready tasks, its turn ends anyway and needs no timer.
         if self.preempt_flags.take(PreemptReason::UrgentReady) && !queue.is_empty() {
@@ -699,7 +672,7 @@ impl ShardCore {
             self.driver.borrow_mut().leak();
             return Err(ShutdownError::Forked);
         }
-        self.at_once_left.set(0);
+        self.run_events_first();
         self.forbid_direct_calls();
         let _current = CurrentGuard::new(&self.queues);
         loop {
@@ -759,6 +732,7 @@ struct Running<'a>(&'a ShardCore);
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
+        self.0.end_poll();
         self.0.is_turning.set(false);
     }
 }
@@ -772,11 +746,6 @@ impl Drop for EndOnDrop {
     }
 }
 
-/// Number of times that a spinning shard checks for woken tasks per read of the clock, and per check of its rings.
-const SPINS_PER_CLOCK_READ: u32 = 32;
-const SPINS_PER_RING_CHECK: u32 = 8;
-/// Maximum number of operations per turn of the loop that are done without the ring.
-const AT_ONCE_MAX: u32 = 64;
 /// The time after which a computation is asked to yield, and after which a queue's turn ends if other queues wait.
 const TIME_SLICE_NS: u64 = 500_000;
 /// Maximum number of polls per turn of the loop. Deferred replies add as many at most.

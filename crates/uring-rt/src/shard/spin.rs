@@ -5,18 +5,22 @@
 
 use std::cell::Cell;
 
+use super::{Counters, ShardCore};
+
 /// The spin policy. It learns from the length of each idle time.
 #[derive(Debug)]
 pub(crate) struct Spin {
     max_ns: u64,
     /// A moving average of idle times, each counted as at most [`IDLE_CAP_FACTOR`] times `max_ns`.
     idle_ns: Cell<u64>,
+    /// Number of syncs and synchronous writes in flight. A worker of the kernel ends them, and may need this processor.
+    flushes: Cell<u32>,
 }
 
 impl Spin {
     /// Spins for at most `max_ns`. Zero disables spinning.
     pub(crate) fn new(max_ns: u64) -> Self {
-        Self { max_ns, idle_ns: Cell::new(0) }
+        Self { max_ns, idle_ns: Cell::new(0), flushes: Cell::new(0) }
     }
 
     /// How long to spin now, or `None` to sleep at once.
@@ -25,7 +29,15 @@ impl Spin {
     }
 
     pub(crate) fn is_wanted(&self) -> bool {
-        self.max_ns > 0
+        self.max_ns > 0 && self.flushes.get() == 0
+    }
+
+    pub(crate) fn flush_started(&self) {
+        self.flushes.set(self.flushes.get() + 1);
+    }
+
+    pub(crate) fn flush_ended(&self) {
+        self.flushes.set(self.flushes.get() - 1);
     }
 
     /// Records the length of an idle time that has ended.
@@ -36,7 +48,41 @@ impl Spin {
     }
 }
 
+impl ShardCore {
+    /// Spins for a while, if the policy allows it. Returns when the idle time began, or `None` if work arrived.
+    pub(super) fn spin_until_work(&self) -> Option<u64> {
+        let Some(duration_ns) = self.spin.duration_ns() else { return Some(self.now_ns()) };
+        let due_ns = self.next_event().unwrap_or(u64::MAX);
+        // The first round does not read the clock, which takes as long as the wait for work that arrives at once.
+        let mut since_ns = None;
+        loop {
+            for spin_count in 0..SPINS_PER_CLOCK_READ {
+                let has_work = || spin_count % SPINS_PER_RING_CHECK == 0 && self.driver.borrow().has_work();
+                if self.remote.has_woken() || has_work() {
+                    self.spin.note(since_ns.map_or(0, |since_ns| self.now_ns().saturating_sub(since_ns)));
+                    Counters::count(&self.counters.parks_spared, 1);
+                    return None;
+                }
+                std::hint::spin_loop();
+            }
+            let now_ns = self.now_ns();
+            let since_ns = *since_ns.get_or_insert(now_ns);
+            if now_ns >= due_ns {
+                self.spin.note(now_ns.saturating_sub(since_ns));
+                Counters::count(&self.counters.parks_spared, 1);
+                return None;
+            }
+            if now_ns >= since_ns.saturating_add(duration_ns) {
+                return Some(since_ns);
+            }
+        }
+    }
+}
+
 const IDLE_CAP_FACTOR: u64 = 8;
+/// Number of times that a spinning shard checks for woken tasks per read of the clock, and per check of its rings.
+const SPINS_PER_CLOCK_READ: u32 = 32;
+const SPINS_PER_RING_CHECK: u32 = 8;
 
 #[cfg(test)]
 mod tests {

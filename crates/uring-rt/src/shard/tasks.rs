@@ -33,9 +33,9 @@ use crate::sys::JoinRef;
 /// use std::{cell::Cell, rc::Rc, time::Duration};
 ///
 /// use samestep_provider_traits::{Providers, TimeProvider};
-/// use samestep_uring_rt::{DriverChoice, Latency, Runtime, Shares, TaskGroup};
+/// use samestep_uring_rt::{Latency, Runtime, Shares, TaskGroup};
 ///
-/// let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+/// let runtime = Runtime::new()?;
 /// let world = runtime.providers(".", 7)?;
 /// let is_over = Rc::new(Cell::new(false));
 /// runtime.block_on(async {
@@ -67,7 +67,7 @@ use crate::sys::JoinRef;
 /// use std::time::Duration;
 ///
 /// use samestep_provider_traits::{File, OpenOptions, Providers, RandomProvider, StorageProvider};
-/// use samestep_uring_rt::{DriverChoice, Latency, Runtime, Shares, TaskGroup, UringFile, UringProviders};
+/// use samestep_uring_rt::{Latency, Runtime, Shares, TaskGroup, UringFile, UringProviders};
 ///
 /// async fn read_some(world: UringProviders, file: UringFile, class: &'static str) -> std::io::Result<u64> {
 ///     let (random, mut buf, mut sum) = (world.random().fork(class), vec![0; 4096], 0);
@@ -81,7 +81,7 @@ use crate::sys::JoinRef;
 /// }
 ///
 /// fn main() -> Result<(), Box<dyn std::error::Error>> {
-///     let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+///     let runtime = Runtime::new()?;
 ///     let dir = tempfile::tempdir()?;
 ///     let world = runtime.providers(dir.path(), 7)?;
 ///     let tasks = world.task().clone();
@@ -235,10 +235,10 @@ impl UringTasks {
     ///
     /// ```
     /// use samestep_provider_traits::Providers;
-    /// use samestep_uring_rt::{DriverChoice, Runtime};
+    /// use samestep_uring_rt::Runtime;
     ///
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+    /// let runtime = Runtime::new()?;
     /// let world = runtime.providers(".", 1)?;
     /// let sum = runtime.block_on(world.task().run_blocking(|| (1..=1_000_000_u64).sum::<u64>()))?;
     /// assert_eq!(sum, 500_000_500_000);

@@ -26,9 +26,9 @@ use crate::shard::ShardCore;
 /// use std::time::Duration;
 ///
 /// use samestep_provider_traits::{Providers, TimeProvider};
-/// use samestep_uring_rt::{DriverChoice, Runtime};
+/// use samestep_uring_rt::Runtime;
 ///
-/// let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+/// let runtime = Runtime::new()?;
 /// let world = runtime.providers(".", 7)?;
 /// let (time, period) = (world.time(), Duration::from_millis(2));
 /// runtime.block_on(async {

@@ -12,10 +12,10 @@ use crate::shards::channel::{ShardReceiver, ShardSender, shard_channel};
 /// shards start; each shard then joins it.
 ///
 /// ```
-/// use samestep_uring_rt::{DriverChoice, Mesh, Runtime, run_shards};
+/// use samestep_uring_rt::{Mesh, Runtime, run_shards};
 ///
 /// let mesh = Mesh::new(3, 8);
-/// let builder = Runtime::builder().driver(DriverChoice::RingOrThreads);
+/// let builder = Runtime::builder();
 /// let sums = run_shards(3, &builder, move |shard| {
 ///     let (mut senders, mut receivers) = mesh.join(shard.number()).expect("each shard joins once");
 ///     async move {

@@ -22,9 +22,9 @@ use crate::shards::{Caller, Shard};
 /// ```
 /// use std::cell::Cell;
 ///
-/// use samestep_uring_rt::{DriverChoice, Runtime, Sharded, run_shards};
+/// use samestep_uring_rt::{Runtime, Sharded, run_shards};
 ///
-/// let builder = Runtime::builder().driver(DriverChoice::RingOrThreads);
+/// let builder = Runtime::builder();
 /// let sums = run_shards(2, &builder, |shard| async move {
 ///     if shard.number() > 0 {
 ///         return Ok(0);
@@ -94,9 +94,9 @@ impl<T: 'static> Sharded<T> {
     /// use std::cell::Cell;
     /// use std::rc::Rc;
     ///
-    /// use samestep_uring_rt::{CallError, DriverChoice, Runtime, Sharded, run_shards};
+    /// use samestep_uring_rt::{CallError, Runtime, Sharded, run_shards};
     ///
-    /// let builder = Runtime::builder().driver(DriverChoice::RingOrThreads);
+    /// let builder = Runtime::builder();
     /// let outputs = run_shards(2, &builder, |shard| async move {
     ///     let own = Rc::new(Cell::new(10 + shard.number()));
     ///     let all = Sharded::join(&shard, Rc::clone(&own)).await?;

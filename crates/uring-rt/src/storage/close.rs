@@ -6,37 +6,40 @@ use std::os::fd::{IntoRawFd, OwnedFd};
 use std::rc::Rc;
 use std::task::Waker;
 
-use rustix::fs::{AtFlags, StatxFlags, fstat, fstatfs, major, statx};
+use rustix::fs::{AtFlags, StatxFlags, fstat, statx};
 use samestep_local_sync::WaitList;
+use samestep_provider_traits::Access;
 
+use super::mounts::Kind;
 use crate::shard::ShardCore;
-use crate::sys::{AwaitMode, Completion, CompletionHandler, RingId, Submission, outcome};
+use crate::sys::{AwaitMode, Completion, CompletionHandler, RingId, Stat, Submission, outcome};
 
-/// Closes a dropped file. Unless that may block, the file is closed when this returns, so that it can be executed.
-pub(super) fn close_dropped(core: &ShardCore, fd: OwnedFd) {
-    if may_close_block(&fd) {
+/// Closes a dropped file. A file that was open for writing cannot be executed. So unless that may block, such a file is
+/// closed when this returns. `is_local` is true if its file system is known to need no server.
+pub(super) fn close_dropped(core: &ShardCore, fd: OwnedFd, is_local: bool, access: Access) {
+    let is_on_local_mount = || {
+        Stat::cached(&fd, false).and_then(|stat| stat.mount()).is_none_or(|id| Kind::of(id) != Kind::Remote)
+    };
+    // A remote file system flushes at each close.
+    if !is_linked(&fd) || !is_local && (access == Access::Read || !is_on_local_mount()) {
         drop(PendingClose::start(core, fd));
     }
 }
 
-/// The last close of a removed file frees its blocks, and a network file system flushes at each close.
-fn may_close_block(fd: &OwnedFd) -> bool {
-    /// NFS, SMB, SMB2, Ceph, 9P and FUSE, by the numbers of statfs(2).
-    const REMOTE: [i128; 6] = [0x6969, 0xff53_4d42, 0xfe53_4d42, 0x00c3_6400, 0x0102_1997, 0x6573_5546];
-    let is_remote = || fstatfs(fd).map_or(true, |stat| REMOTE.contains(&stat.f_type.into()));
-    links_and_device(fd).is_none_or(|(links, device)| links == 0 || device == 0 && is_remote())
+/// Whether a file has a name. If not, its last close frees its blocks, and may wait for the disk.
+pub(super) fn is_linked(fd: &OwnedFd) -> bool {
+    link_count(fd).is_some_and(|links| links > 0)
 }
 
-/// The number of hard links of a file, and the major number of its device.
+/// The number of hard links of a file.
 ///
 /// `fstat` is only the fallback for a denied `statx`. It asks for the file's times, which slows the next sync.
-pub(super) fn links_and_device(fd: &OwnedFd) -> Option<(u64, u32)> {
+pub(super) fn link_count(fd: &OwnedFd) -> Option<u64> {
     if let Ok(stat) = statx(fd, c"", AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC, StatxFlags::NLINK) {
-        return Some((stat.stx_nlink.into(), stat.stx_dev_major));
+        return Some(stat.stx_nlink.into());
     }
-    let stat = fstat(fd).ok()?;
     // The type of the count differs between processors.
-    Some((u64::try_from(u128::from(stat.st_nlink)).ok()?, major(stat.st_dev)))
+    u64::try_from(u128::from(fstat(fd).ok()?.st_nlink)).ok()
 }
 
 /// A close in flight.

@@ -1,6 +1,7 @@
 //! Open files.
 
 mod append_zeros;
+mod cached;
 mod transfers;
 
 use std::cell::{Cell, OnceCell, Ref, RefCell};
@@ -20,20 +21,19 @@ use samestep_provider_traits::{
 };
 
 use self::append_zeros::append_zeros;
+use self::cached::CacheMissBackoff;
+use super::mounts::{RootMount, may_be_remote};
 use super::{metadata_of, no_direct_io};
 use crate::base::budget::{self, charge_error};
 use crate::base::features::Polling;
 use crate::base::wait_reason::WaitsOn;
+use crate::shard::ShardCore;
 use crate::shard::devices::{Device, Devices};
 use crate::shard::tasks::TaskQueue;
-use crate::shard::{Counters, ShardCore};
-use crate::storage::close::{PendingClose, close_dropped};
+use crate::storage::close::{PendingClose, close_dropped, is_linked};
 use crate::storage::pending_writes::{WriteEpoch, Writes};
 use crate::storage::shared_read_index::SharedReads;
-use crate::sys::{
-    AT_ONCE_BYTES_MAX, Completion, CompletionHandler, Descriptor, DmaBuffer, RingId, Stat, Submission, Tag,
-    read_at_once,
-};
+use crate::sys::{Completion, CompletionHandler, Descriptor, DmaBuffer, RingId, Stat, Submission, Tag};
 
 /// An open file.
 ///
@@ -56,6 +56,10 @@ struct State {
     options: OpenOptions,
     /// The file has `O_DSYNC`, on a file system that is known to honour it.
     syncs_each_write: bool,
+    /// The file is on the local file system of its storage's root, so its cached metadata are current.
+    is_local: bool,
+    /// The file may be on a server, which the kernel would ask before it passes a read or write to a worker.
+    may_be_remote: bool,
     alignment: Cell<Alignment>,
     /// Set if the file is open for direct I/O.
     device: OnceCell<Rc<Device>>,
@@ -93,30 +97,6 @@ struct Syncs {
     failure: RefCell<Option<(ErrorKind, String)>>,
 }
 
-/// Predicts whether reads of a file find all their bytes in the page cache. An attempt costs a system call. After a
-/// miss one read skips the attempt. Each further miss doubles the number of reads that do, up to 255.
-#[derive(Default)]
-struct CacheMissBackoff {
-    /// Number of reads that still skip the attempt.
-    skipped_left: Cell<u8>,
-    skipped_last: Cell<u8>,
-}
-
-impl CacheMissBackoff {
-    #[inline]
-    fn should_try(&self) -> bool {
-        let left = self.skipped_left.get();
-        self.skipped_left.set(left.saturating_sub(1));
-        left == 0
-    }
-
-    fn missed(&self) {
-        let skipped = self.skipped_last.get().saturating_mul(2).max(1);
-        self.skipped_last.set(skipped);
-        self.skipped_left.set(skipped);
-    }
-}
-
 /// The write has to wait for its turn at the device.
 struct Waits;
 
@@ -130,13 +110,25 @@ enum Extent {
 }
 
 impl UringFile {
-    pub(super) async fn new(core: Rc<ShardCore>, fd: Arc<OwnedFd>, options: OpenOptions) -> io::Result<Self> {
+    pub(super) async fn new(
+        core: Rc<ShardCore>,
+        fd: Arc<OwnedFd>,
+        options: OpenOptions,
+        root: &RootMount,
+    ) -> io::Result<Self> {
+        let cached = core.has_direct_calls().then(|| Stat::cached(&*fd, false)).flatten();
+        let is_local = cached.as_ref().is_some_and(|stat| root.is_local() && stat.mount() == root.id());
+        let may_be_remote = !is_local && cached.as_ref().is_some_and(|stat| may_be_remote(stat, options));
         let state = Rc::new(State {
             core,
-            syncs_each_write: options.is_synchronous() && samestep_os_files::honours_dsync(&fd),
+            syncs_each_write: options.is_synchronous()
+                && !may_be_remote
+                && samestep_os_files::honours_dsync(&fd),
             fd: RefCell::new(Some(Descriptor::shared(fd))),
             closing: RefCell::default(),
             options,
+            is_local,
+            may_be_remote,
             alignment: Cell::new(Alignment::NONE),
             device: OnceCell::new(),
             length_known: Cell::default(),
@@ -148,7 +140,11 @@ impl UringFile {
             syncs: Syncs::default(),
             waiters: WaitList::unbudgeted(),
         });
-        let stat = state.stat().await?;
+        let stat = match cached {
+            // The kind of a file never changes, but direct I/O needs its current length.
+            Some(stat) if is_local || !options.is_direct() => stat,
+            _ => state.stat().await?,
+        };
         if metadata_of(&stat).kind == FileKind::Directory {
             return Err(ErrorKind::IsADirectory.into());
         }
@@ -323,24 +319,6 @@ impl State {
         charge_error(checked).await
     }
 
-    /// Reads from the page cache, if the file is not direct and all bytes are there.
-    #[inline]
-    fn read_at_once(&self, buf: &mut impl IoBufMut, offset: u64) -> Option<usize> {
-        let may_be_cached = !self.options.is_direct() && buf.bytes_total() <= AT_ONCE_BYTES_MAX;
-        if !may_be_cached || !self.cache_backoff.should_try() || !self.core.may_act_at_once() {
-            return None;
-        }
-        let fd = self.fd.borrow();
-        let read = read_at_once(fd.as_ref()?, buf, offset);
-        if read.is_some() {
-            self.cache_backoff.skipped_last.set(0);
-            Counters::count(&self.core.counters.direct_calls, 1);
-        } else {
-            self.cache_backoff.missed();
-        }
-        read
-    }
-
     /// Checks the offset of a read or write, and the alignment that a direct file needs.
     #[inline]
     fn check_offset(&self, buf: &impl IoBuf, len: usize, offset: u64) -> io::Result<()> {
@@ -367,10 +345,16 @@ impl State {
     }
 
     /// Returns the file's current metadata.
-    async fn stat(self: &Rc<Self>) -> io::Result<Box<Stat>> {
+    async fn stat(self: &Rc<Self>) -> io::Result<Stat> {
+        if self.is_local
+            && self.core.may_access_cache().await
+            && let Some(stat) = Stat::cached(&*self.fd()?, true)
+        {
+            return Ok(stat);
+        }
         let prepared = Submission::statx(&*self.fd()?, CString::default());
         let (result, (stat, _)) = self.start(prepared, TAG_OTHER).await.take::<(Box<Stat>, CString)>();
-        result.map(|_| stat)
+        result.map(|_| *stat)
     }
 
     /// Lets the rings release the file, which they hold open if it is direct. Returns the descriptor, unless a thread
@@ -441,6 +425,7 @@ impl State {
     /// A linked sync has no `batch`.
     fn note_sync_begun(&self, batch: Option<u64>) {
         self.op_started();
+        self.core.spin.flush_started();
         self.syncs.begun.set(self.syncs.begun.get() + 1);
         self.syncs.is_in_flight.set(true);
         self.syncs.batch.set(batch);
@@ -448,6 +433,7 @@ impl State {
 
     fn sync_ended(&self, result: i32, extent: Extent) {
         let syncs = &self.syncs;
+        self.core.spin.flush_ended();
         syncs.is_in_flight.set(false);
         syncs.is_contended.set(syncs.callers.take() > 1 || !self.writes.is_idle());
         match result {
@@ -511,6 +497,9 @@ impl CompletionHandler for State {
             TAG_WRITE_EVEN | TAG_WRITE_ODD => {
                 let is_even = completion.tag == TAG_WRITE_EVEN;
                 self.shared_reads.changed();
+                if self.options.is_synchronous() {
+                    self.core.spin.flush_ended();
+                }
                 self.writes.end(if is_even { WriteEpoch::Even } else { WriteEpoch::Odd });
             }
             TAG_SYNC_DATA => self.sync_ended(result, Extent::Data),
@@ -530,7 +519,10 @@ impl File for UringFile {
         let (state, class) = (Rc::clone(&self.state), self.class);
         async move {
             let len = buf.bytes_total();
-            if let Some(count) = state.read_at_once(&mut buf, offset) {
+            if state.may_be_cached(len)
+                && state.core.may_access_cache().await
+                && let Some(count) = state.read_at_once(&mut buf, offset)
+            {
                 return (Ok(count), buf);
             }
             let checked = state.check_offset(&buf, len, offset).and_then(|()| state.check_capacity());
@@ -635,7 +627,7 @@ impl File for UringFile {
 
     fn metadata(&self) -> impl Future<Output = io::Result<Metadata>> + use<> {
         let state = Rc::clone(&self.state);
-        async move { Ok(metadata_of(&*charge_error(state.stat().await).await?)) }
+        async move { Ok(metadata_of(&charge_error(state.stat().await).await?)) }
     }
 
     /// Closes the file as the trait describes. From then on calls of other handles fail with
@@ -651,6 +643,8 @@ impl File for UringFile {
         }
         WaitsOn::EarlierWrites.during(state.waiters.until_true(|| state.in_flight.get() == 0)).await;
         let closed = match state.closing.take().and_then(|fd| state.release(fd)) {
+            // Without writes, a close has no error to report.
+            Some(fd) if state.is_local && state.options.access() == Access::Read && is_linked(&fd) => Ok(()),
             Some(fd) => PendingClose::start(&state.core, fd).ended().await,
             None => Ok(()),
         };
@@ -728,7 +722,7 @@ impl File for UringFile {
     }
 
     fn link_count(&self) -> Option<u64> {
-        super::close::links_and_device(&*self.state.fd().ok()?).map(|(links, _)| links)
+        super::close::link_count(&*self.state.fd().ok()?)
     }
 }
 
@@ -746,7 +740,7 @@ impl Drop for State {
     fn drop(&mut self) {
         let fd = self.fd.take().or_else(|| self.closing.take());
         if let Some(fd) = fd.and_then(|fd| self.release(fd)) {
-            close_dropped(&self.core, fd);
+            close_dropped(&self.core, fd, self.is_local, self.options.access());
         }
     }
 }

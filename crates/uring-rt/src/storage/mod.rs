@@ -6,6 +6,7 @@ pub(crate) mod copy_range;
 mod file;
 pub(crate) mod immutable_file;
 mod lock;
+mod mounts;
 pub(crate) mod pending_writes;
 mod range_read;
 pub(crate) mod read_many;
@@ -24,7 +25,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use rustix::fs::{AtFlags, Dir, Mode, OFlags, StatxFlags, statx};
+use rustix::fs::{AtFlags, Dir, Mode, OFlags};
 use samestep_provider_traits::{
     Access, Creation, DirEntry, FileKind, Metadata, NewEntry, OpenOptions, Space, StorageProvider,
     relative_path,
@@ -37,6 +38,7 @@ pub use range_read::ReadView;
 pub use read_many::{Merging, ReadMany};
 pub use stream::{StreamReader, StreamWriter, Streaming};
 
+use self::mounts::RootMount;
 use crate::base::budget::{self, charge_error};
 use crate::operations::OpFuture;
 use crate::shard::ShardCore;
@@ -54,9 +56,9 @@ use crate::sys::{
 /// use std::path::Path;
 ///
 /// use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider};
-/// use samestep_uring_rt::{DriverChoice, Runtime};
+/// use samestep_uring_rt::Runtime;
 ///
-/// let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+/// let runtime = Runtime::new()?;
 /// let dir = tempfile::tempdir()?;
 /// let world = runtime.providers(dir.path(), 7)?;
 /// let (storage, draft, settings) = (world.storage(), Path::new("settings.new"), Path::new("settings"));
@@ -82,6 +84,7 @@ use crate::sys::{
 pub struct UringStorage {
     core: Rc<ShardCore>,
     root: Rc<Descriptor>,
+    mount: Rc<RootMount>,
 }
 
 impl UringStorage {
@@ -91,7 +94,11 @@ impl UringStorage {
             let root = root.to_string_lossy();
             io::Error::new(error.kind(), format!("cannot open the storage root {root:?}: {error}"))
         })?;
-        Ok(Self { core, root: Rc::new(Descriptor::shared(Arc::new(fd))) })
+        Ok(Self {
+            core,
+            mount: Rc::new(RootMount::new(&fd)),
+            root: Rc::new(Descriptor::shared(Arc::new(fd))),
+        })
     }
 
     /// Creates a hard link: the file at `from` also gets the path `to`. The new name is durable after
@@ -147,7 +154,7 @@ impl UringStorage {
         &self,
         file: F,
     ) -> impl Future<Output = io::Result<UringFile>> + use<F> {
-        let (core, fd) = (Rc::clone(&self.core), file.into());
+        let (storage, fd) = (self.clone(), file.into());
         let flags = rustix::fs::fcntl_getfl(&fd);
         async move {
             budget::charge().await;
@@ -160,7 +167,7 @@ impl UringStorage {
             let is_read_only = flags & OFlags::RWMODE == OFlags::RDONLY;
             let options = if is_read_only { OpenOptions::read_only() } else { OpenOptions::read_write() };
             let options = if flags.contains(OFlags::DIRECT) { options.direct() } else { options };
-            UringFile::new(core, Arc::new(fd), options).await
+            UringFile::new(storage.core, Arc::new(fd), options, &storage.mount).await
         }
     }
 
@@ -191,9 +198,16 @@ impl UringStorage {
 
     /// Like [`Self::operate`], for operations that return a descriptor.
     async fn open_at(&self, path: CString, flags: OFlags, mode: u32) -> io::Result<OwnedFd> {
+        if self.mount.may_open(flags)
+            && self.core.may_access_cache().await
+            && let Some(opened) = mounts::open_cached(&self.root, &path, flags)
+        {
+            self.core.count_direct_call(0);
+            return opened;
+        }
         let flags = i32::try_from(flags.bits()).expect("the open flags must fit an i32");
-        let prepared = Submission::open_at(&self.root, path, flags, mode);
-        let owner = Rc::new(PendingOpen) as Rc<dyn CompletionHandler>;
+        let prepared = Submission::open_at(&self.root, path, flags, mode).may_block(true);
+        let owner = Rc::new(PendingOpen(Rc::clone(&self.core))) as Rc<dyn CompletionHandler>;
         let op = OpFuture::start(&self.core, RingId::Main, prepared, Some(owner), TAG_IGNORED, OnDrop::Leave);
         op.await.result().map(own)
     }
@@ -206,7 +220,7 @@ impl UringStorage {
             }
             fd => Arc::new(fd?),
         };
-        UringFile::new(self.core, fd, options).await
+        UringFile::new(self.core, fd, options, &self.mount).await
     }
 
     /// Creates a file for direct I/O, or opens the existing one. The kernel creates a file before it checks for direct
@@ -235,11 +249,18 @@ impl UringStorage {
         Ok(file)
     }
 
-    async fn stat(&self, path: CString) -> io::Result<Box<Stat>> {
+    async fn stat(&self, path: CString) -> io::Result<Stat> {
+        if self.mount.is_local()
+            && self.core.may_access_cache().await
+            && let Some(stat) = mounts::stat_cached(&self.root, &path)
+        {
+            self.core.count_direct_call(0);
+            return stat;
+        }
         let prepared = Submission::statx(&self.root, path);
         let op = OpFuture::start(&self.core, RingId::Main, prepared, None, TAG_IGNORED, OnDrop::Leave);
         let (result, (stat, _)) = op.await.take::<(Box<Stat>, CString)>();
-        result.map(|_| stat)
+        result.map(|_| *stat)
     }
 
     /// Runs `job` on a thread that may block, with the root directory.
@@ -346,20 +367,18 @@ impl StorageProvider for UringStorage {
         async move { storage.stat(charge_error(path).await?).await.map(|stat| metadata_of(&stat)) }
     }
 
-    /// Calls `statx` at once, because the ring would pass it to a worker. It does not ask for the file's times: Linux would
-    /// then update them at the next write, which slows the next sync by a third.
+    /// Answers from the kernel's cache on any file system, if the path is there. It does not ask for the file's times: Linux
+    /// would then update them at the next write, which slows the next sync by a third.
     fn look_up(&self, path: &Path) -> impl Future<Output = io::Result<Metadata>> + use<> {
         let (storage, path) = (self.clone(), c_path(path));
         async move {
             let path = charge_error(path).await?;
             budget::charge().await;
-            let wanted = StatxFlags::TYPE | StatxFlags::SIZE | StatxFlags::INO;
-            if let Ok(stat) = statx(&**storage.root, &path, AtFlags::STATX_DONT_SYNC, wanted) {
-                let mut metadata = Metadata::new(kind_of((stat.stx_mode).into()), stat.stx_size);
-                metadata.id = Some(stat.stx_ino);
-                return Ok(metadata);
-            }
-            storage.stat(path).await.map(|stat| metadata_of(&stat))
+            let stat = match storage.mount.look_up(&storage.root, &path) {
+                Some(stat) => stat,
+                None => storage.stat(path).await,
+            };
+            stat.map(|stat| metadata_of(&stat))
         }
     }
 
@@ -413,7 +432,7 @@ impl fmt::Debug for UringStorage {
 }
 
 /// An open operation in flight.
-struct PendingOpen;
+struct PendingOpen(Rc<ShardCore>);
 
 impl CompletionHandler for PendingOpen {
     /// Closes the new descriptor if the future of the open was dropped.
@@ -421,7 +440,7 @@ impl CompletionHandler for PendingOpen {
         if completion.owned.is_some()
             && let Ok(opened) = u32::try_from(completion.result)
         {
-            drop(own(opened));
+            drop(close::PendingClose::start(&self.0, own(opened)));
         }
     }
 }

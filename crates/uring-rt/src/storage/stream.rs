@@ -38,9 +38,9 @@ pub struct Streaming {
 /// use std::path::Path;
 ///
 /// use samestep_provider_traits::{OpenOptions, Providers, StorageProvider};
-/// use samestep_uring_rt::{DriverChoice, Runtime, Streaming};
+/// use samestep_uring_rt::{Runtime, Streaming};
 ///
-/// let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+/// let runtime = Runtime::new()?;
 /// let dir = tempfile::tempdir()?;
 /// let world = runtime.providers(dir.path(), 7)?;
 /// let streaming = Streaming { chunk_bytes: 64 * 1024, chunks_max: 4 };

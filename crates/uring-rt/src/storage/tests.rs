@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use samestep_provider_traits::{Providers, StorageProvider};
+use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider};
 
 use crate::{DriverChoice, Runtime};
 
@@ -22,4 +22,24 @@ fn duplicated_descriptors_do_not_keep_a_lock() {
         take().await.unwrap();
     });
     runtime.shutdown().unwrap();
+}
+
+#[test]
+fn a_shard_does_not_spin_while_a_flush_is_in_flight() {
+    let builder = Runtime::builder()
+        .driver(DriverChoice::Threads)
+        .spin_before_park(std::time::Duration::from_millis(1));
+    let (runtime, root) = (builder.build().unwrap(), tempfile::tempdir().unwrap());
+    let (world, spin) = (runtime.providers(root.path(), 1).unwrap(), &runtime.core().spin);
+    let is_wanted = spin.is_wanted();
+    runtime.block_on(async {
+        for options in [OpenOptions::read_write().create(), OpenOptions::read_write().synchronous()] {
+            let file = world.storage().open("file".as_ref(), options).await.unwrap();
+            let mut write = std::pin::pin!(file.write_all_and_sync("x", 0));
+            let polled = std::future::poll_fn(|cx| std::task::Poll::Ready(write.as_mut().poll(cx))).await;
+            assert!(polled.is_pending() && !spin.is_wanted());
+            write.await.0.unwrap();
+            assert_eq!(spin.is_wanted(), is_wanted);
+        }
+    });
 }

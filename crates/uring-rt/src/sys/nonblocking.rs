@@ -11,29 +11,37 @@ use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags};
 use samestep_provider_traits::IoBufMut;
 
-/// Reads into the start of `buf` if all of its bytes are in the page cache, and returns their number. Otherwise returns
-/// `None`, and the contents of `buf` are unspecified. This happens at the end of a file, for example, or if the file
-/// system has to access the disk.
+/// Reads into the start of `buf` from the page cache, and returns the number of bytes. A short read is either at the end
+/// of the file or at an uncached page, and counts only if `is_end` accepts its length. Otherwise returns `None`, and the
+/// contents of `buf` are unspecified.
 #[inline]
-pub(crate) fn read_at_once<B: IoBufMut>(fd: &impl AsRawFd, buf: &mut B, offset: u64) -> Option<usize> {
+pub(crate) fn read_at_once<B: IoBufMut>(
+    fd: &impl AsRawFd,
+    buf: &mut B,
+    offset: u64,
+    is_end: impl FnOnce(usize) -> bool,
+) -> Option<usize> {
     let len = buf.bytes_total();
     let offset = i64::try_from(offset).ok()?;
     let vector = libc::iovec { iov_base: buf.stable_mut_ptr().cast(), iov_len: len };
     // SAFETY: there is one iovec, of `len` bytes that `buf` owns, and `buf` is borrowed until the call has returned.
     let count = unsafe { libc::preadv2(fd.as_raw_fd(), &raw const vector, 1, offset, libc::RWF_NOWAIT) };
-    if usize::try_from(count) != Ok(len) {
-        return None;
-    }
+    let count = usize::try_from(count).ok().filter(|count| *count == len || is_end(*count))?;
     // SAFETY: the kernel wrote that many bytes from the front.
-    unsafe { buf.set_init(len) };
-    Some(len)
+    unsafe { buf.set_init(count) };
+    Some(count)
 }
 
 /// Sends as many bytes of `slices` as the send buffer has space for. Returns their number or the error, or `None` if
-/// the send would have to wait.
+/// the send would have to wait. With `has_more`, TCP holds a partial packet back (`MSG_MORE`).
 #[inline]
-pub(crate) fn send_at_once(fd: &impl AsFd, slices: &[IoSlice<'_>]) -> Option<io::Result<usize>> {
-    let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
+pub(crate) fn send_at_once(
+    fd: &impl AsFd,
+    slices: &[IoSlice<'_>],
+    has_more: bool,
+) -> Option<io::Result<usize>> {
+    let mut flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
+    flags.set(SendFlags::MORE, has_more);
     if let [bytes] = slices {
         return unless_would_block(rustix::net::send(fd, bytes, flags));
     }

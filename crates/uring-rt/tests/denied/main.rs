@@ -36,7 +36,7 @@ mod linux {
     const CASES: &[(&str, fn())] = &[
         ("seccomp_eperm", || denied(libc::EPERM)),
         ("seccomp_enosys", || denied(libc::ENOSYS)),
-        ("seccomp_threads_if_asked", threads_if_asked),
+        ("seccomp_threads_by_default", threads_by_default),
         ("new_calls_eperm", || without_new_calls(libc::EPERM)),
         ("new_calls_enosys", || without_new_calls(libc::ENOSYS)),
         ("memlock_zero", memlock_zero),
@@ -48,6 +48,8 @@ mod linux {
 
     /// The argument that makes this program a child that only waits.
     const IDLE: &str = "idle-child";
+    /// The argument that makes this program start and end several shards.
+    const SHARDS: &str = "shards-child";
     /// The usual `RLIMIT_MEMLOCK` of an unprivileged user.
     const MEMLOCK_BYTES: u64 = 8 << 20;
 
@@ -55,6 +57,8 @@ mod linux {
         let argument = std::env::args().nth(1).unwrap_or_default();
         if argument == IDLE {
             thread::park_timeout(HANG_TIMEOUT);
+        } else if argument == SHARDS {
+            run_shards(3, &Runtime::builder(), async |_| ()).unwrap();
         } else if let Some(name) = argument.strip_prefix("child-") {
             CASES.iter().find(|(case, _)| *case == name).unwrap().1();
         } else {
@@ -74,7 +78,7 @@ mod linux {
 
     fn denied(errno: i32) {
         filter::deny_io_uring(u16::try_from(errno).unwrap()).unwrap();
-        let error = Runtime::new().unwrap_err();
+        let error = Runtime::builder().driver(DriverChoice::Ring).build().unwrap_err();
         let message = error.to_string();
         assert!(message.contains("threads driver"), "{message}");
         // The sysctl causes `EPERM`, too, and the error names it if it is set.
@@ -88,9 +92,12 @@ mod linux {
         }
     }
 
-    fn threads_if_asked() {
+    fn threads_by_default() {
         filter::deny_io_uring(1).unwrap();
-        let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build().unwrap();
+        let warnings = String::from_utf8(this_program().arg(SHARDS).output().unwrap().stderr).unwrap();
+        assert!(warnings.starts_with("samestep-uring-rt: running on threads: "), "{warnings}");
+        assert_eq!(warnings.lines().count(), 1, "{warnings}");
+        let runtime = Runtime::new().unwrap();
         assert_eq!(runtime.info().driver(), Driver::Threads);
         let refusal = Runtime::builder().driver(DriverChoice::Ring).build().unwrap_err().to_string();
         assert_eq!(runtime.info().why_no_ring(), Some(refusal.as_str()));
@@ -166,7 +173,7 @@ mod linux {
     /// Some kernels count rings as locked memory, and others do not.
     fn memlock_zero() {
         require!(limit_memlock(0));
-        match Runtime::new() {
+        match Runtime::builder().driver(DriverChoice::Ring).build() {
             Ok(runtime) => check_io(&runtime),
             Err(error) => assert!(error.to_string().contains("RLIMIT_MEMLOCK is 0 bytes"), "{error}"),
         }

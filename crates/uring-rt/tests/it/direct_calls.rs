@@ -11,6 +11,7 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 use rustix::io::{ReadWriteFlags, preadv2};
 use rustix::net::sockopt::set_socket_send_buffer_size;
 use samestep_provider_traits::{
@@ -20,7 +21,7 @@ use samestep_provider_traits::{
 use samestep_test_support::size;
 use samestep_uring_rt::Streaming;
 
-use crate::machine::{Machine, is_full, machines, until};
+use crate::machine::{is_full, machines, until};
 
 /// Reads of cached bytes return the content of the file, also at its end and beyond it.
 #[test]
@@ -45,7 +46,33 @@ fn cached_reads_return_the_content_of_the_file() {
         // Some file systems refuse `RWF_NOWAIT`.
         let file = std::fs::File::open(root.path().join("f")).unwrap();
         let has_nowait = preadv2(file, &mut [IoSliceMut::new(&mut [0])], 0, ReadWriteFlags::NOWAIT).is_ok();
-        assert_eq!(at_once > 0, has_nowait && machine != Machine::Threads, "{machine:?}: {at_once}");
+        assert_eq!(at_once > 100, has_nowait, "{machine:?}: {at_once}");
+    }
+}
+
+/// The kernel has cached the new file's name, so no step of reading it needs a worker.
+#[test]
+fn a_cached_file_is_opened_and_closed_without_the_ring() {
+    for machine in machines() {
+        let (runtime, root) = (machine.runtime(), tempfile::tempdir().unwrap());
+        let path = root.path().join("f");
+        std::fs::write(&path, "abc").unwrap();
+        let world = runtime.providers(root.path(), 1).unwrap();
+        let read = async || {
+            let on_ring = || runtime.stats().operations - runtime.stats().operations_at_once;
+            let (storage, before) = (world.storage(), on_ring());
+            assert_eq!(storage.metadata(Path::new("f")).await.unwrap().len, 3);
+            let file = storage.open(Path::new("f"), OpenOptions::read_only()).await.unwrap();
+            let modified = file.metadata().await.unwrap().modified;
+            assert_eq!(modified, std::fs::metadata(&path).unwrap().modified().ok());
+            file.close().await.unwrap();
+            on_ring() - before
+        };
+        // ext4 and tmpfs. A lookup without locks fails now and then, such as during a rename or a mount anywhere.
+        let is_local = [0xef53, 0x0102_1994].contains(&rustix::fs::statfs(&path).unwrap().f_type);
+        let is_cached = openat2(CWD, &path, OFlags::PATH, Mode::empty(), ResolveFlags::CACHED).is_ok();
+        let fewest = (0..20).map(|_| runtime.block_on(read())).min();
+        assert!(fewest == Some(0) || !is_local || !is_cached, "{machine:?}: {fewest:?}");
     }
 }
 

@@ -3,14 +3,15 @@
 use std::cell::Cell;
 use std::io::Write;
 use std::os::unix::net::{UnixDatagram, UnixStream};
+use std::pin::Pin;
 use std::process::{Command, Stdio};
 use std::rc::Rc;
 use std::time::Duration;
 
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 use samestep_provider_traits::{
-    NetworkProvider, OpenOptions, Providers, StorageProvider, TaskProvider, TcpListener, TcpStream,
-    TimeProvider, UdpSocket,
+    JoinHandle, NetworkProvider, OpenOptions, Providers, StorageProvider, TaskProvider, TcpListener,
+    TcpStream, TimeProvider, UdpSocket,
 };
 use samestep_test_support::{HANG_TIMEOUT, wait_until};
 use samestep_uring_rt::{Latency, Shares, Signal, TaskGroup, UringProviders, run_shards, shard_channel};
@@ -20,6 +21,8 @@ use crate::machine::{ANY_PORT, builders, drivers, is_readable};
 /// The documented limits: polls per turn of the event loop, and operations per poll.
 const POLLS_PER_TURN: u64 = 64;
 const OPERATIONS_PER_POLL: u64 = 128;
+
+type Wait = Pin<Box<dyn Future<Output = ()>>>;
 
 /// Tasks that are always ready. There are enough of them that each round contains a turn of the event loop.
 struct Busy(Rc<Cell<u64>>);
@@ -143,6 +146,43 @@ fn a_busy_shard_notices_each_kind_of_event() {
     }
 }
 
+/// Each step takes longer than the interval of the checks, so the speed of the machine does not matter.
+#[test]
+fn an_event_waits_for_one_step_of_a_yielding_task() {
+    for machine in drivers() {
+        machine.world(|world| async move {
+            let step = || {
+                let end = world.time().now() + Duration::from_micros(50);
+                while world.time().now() < end {}
+            };
+            let (near, mut far) = UnixStream::pair().unwrap();
+            let near = world.network().unix_stream_from(near).unwrap();
+            let deadline = world.time().now() + Duration::from_millis(5);
+            let waits: [(Wait, &mut dyn FnMut()); 2] = [
+                (Box::pin(world.time().sleep_until(deadline)), &mut || {
+                    wait_until("the slack has passed", || {
+                        world.time().now() > deadline + Duration::from_millis(1)
+                    });
+                }),
+                (Box::pin(async move { drop(near.read(vec![0; 1]).await) }), &mut || {
+                    far.write_all(b"x").unwrap()
+                }),
+            ];
+            for (wait, cause) in waits {
+                let waiting = world.task().spawn("waits", wait);
+                for _ in 0..3 {
+                    step();
+                    world.task().yield_now().await;
+                }
+                cause();
+                step();
+                world.task().yield_now().await;
+                assert!(waiting.is_finished(), "{machine:?}");
+            }
+        });
+    }
+}
+
 #[test]
 fn a_busy_shard_takes_sixty_events_per_turn() {
     for machine in drivers() {
@@ -253,11 +293,10 @@ fn busy_shard_opens_a_file_despite_blocked_opens() {
         runtime.block_on(async {
             let _busy = Busy::start(&world);
             for _ in 0..6 {
-                drop(
-                    world
-                        .task()
-                        .spawn("blocked", world.storage().open("pipe".as_ref(), OpenOptions::read_only())),
-                );
+                drop(world.task().spawn(
+                    "blocked",
+                    world.storage().open("pipe".as_ref(), OpenOptions::read_only().create()),
+                ));
             }
             world.task().yield_now().await;
             let open = world.storage().open("file".as_ref(), OpenOptions::read_write().create_new());

@@ -5,6 +5,7 @@ mod arena;
 mod cancel;
 #[cfg(feature = "cli")]
 mod cli;
+mod coalescing;
 mod contract;
 mod cross_shard;
 mod detach;
@@ -13,6 +14,7 @@ mod drops;
 mod fairness;
 mod files;
 mod generated;
+mod hung_mount;
 mod invalid_input;
 mod joins;
 mod killed;

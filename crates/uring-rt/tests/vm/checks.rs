@@ -147,13 +147,13 @@ pub(crate) fn switched_off() {
     fs::write(SWITCH, "1").unwrap();
     let output = start_as_nobody();
     assert!(output.contains("switched off by the administrator") && output.contains("is 1"), "{output}");
-    Runtime::new().unwrap();
+    Runtime::builder().driver(DriverChoice::Ring).build().unwrap();
     println!(
         "io_uring_disabled 1 | the user nobody gets: {}",
         &output[..output.find('(').unwrap_or(output.len())]
     );
     fs::write(SWITCH, "2").unwrap();
-    let error = Runtime::new().unwrap_err();
+    let error = Runtime::builder().driver(DriverChoice::Ring).build().unwrap_err();
     assert!(matches!(error, StartError::DisabledBySysctl { value: 2, .. }), "{error}");
     let threads = Runtime::builder().driver(DriverChoice::RingOrThreads).build().unwrap();
     assert_eq!(threads.info().driver(), Driver::Threads);

@@ -13,7 +13,7 @@ use std::process::{Command, Stdio};
 use rustix::mount::{MountFlags, mount};
 use rustix::net::{AddressFamily, SendFlags, SocketType};
 use samestep_test_support::wait_until;
-use samestep_uring_rt::Runtime;
+use samestep_uring_rt::{DriverChoice, Runtime};
 
 use crate::checks;
 
@@ -21,7 +21,7 @@ pub(crate) fn main() {
     #[expect(clippy::disallowed_methods, reason = "the first process of a machine has the number 1")]
     let is_first = std::process::id() == 1;
     if std::env::args().nth(1).as_deref() == Some(START_ONLY) {
-        return match Runtime::new() {
+        return match Runtime::builder().driver(DriverChoice::Ring).build() {
             Ok(_) => println!("started"),
             Err(error) => println!("{error}"),
         };

@@ -10,6 +10,7 @@ use crate::sys::Sink;
 impl State {
     /// Ends the operations in flight. Returns the socket and the bytes that were received in advance.
     pub(super) async fn detach(self: &Rc<Self>) -> Option<(TcpStream, Vec<u8>)> {
+        self.push_held();
         self.until_sends(|| !self.has_bytes_in_flight()).await;
         let cancel = || {
             self.cancel_receive();

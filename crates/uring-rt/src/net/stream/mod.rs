@@ -1,5 +1,6 @@
 //! TCP connections: their handles, and how they end.
 
+mod coalescing;
 mod detach;
 mod futures;
 mod queued;
@@ -20,6 +21,7 @@ use std::time::Duration;
 use rustix::net::{Shutdown, SocketType, sockopt};
 use samestep_provider_traits::{BufResult, IoBuf, IoBufMut, TcpStream};
 
+use self::coalescing::Coalescing;
 use self::futures::{Read, WriteAll};
 use self::receive::Receiving;
 use self::send::Sending;
@@ -35,6 +37,9 @@ use crate::sys::{Address, Completion, CompletionHandler, Descriptor, OnDrop, Sub
 /// After the first [`read`](TcpStream::read), the stream receives bytes in advance, in up to about 8 [receive
 /// buffers](crate::RuntimeBuilder::receive_buffers). Further bytes wait in the kernel, which copies long transfers
 /// straight to the reader. Reads are cancel-safe: if the future of one is dropped, the next one returns the bytes.
+///
+/// Short writes of one poll share their packets if more are likely to follow: requests are still unread, or the last poll
+/// had more writes. The bytes leave at the latest when the task returns from its poll, or after 200 ms if it blocks.
 pub struct UringStream {
     state: Rc<State>,
 }
@@ -45,7 +50,9 @@ struct State {
     fd: RefCell<Option<Descriptor>>,
     /// The number of `UringStream`s. Operations in flight also keep the state, but are not counted.
     handles: Cell<u32>,
-    may_zero_copy: bool,
+    /// Only TCP can send without a copy, and hold bytes back.
+    is_tcp: bool,
+    coalescing: Coalescing,
     /// The last bytes arrived in a batch with those of other streams, and have had no reply since.
     is_in_batch: Cell<bool>,
     /// The first reply is sent directly, because many connections end after it.
@@ -62,8 +69,7 @@ impl UringStream {
 
     /// Wraps a TCP socket that has `TCP_NODELAY`. Accepted sockets inherit it from the listener.
     pub(super) fn new(core: Rc<ShardCore>, fd: OwnedFd) -> Self {
-        let may_zero_copy = core.zero_copy_bytes.is_some();
-        Self { state: Rc::new(State::new(core, fd, may_zero_copy)) }
+        Self { state: Rc::new(State::new(core, fd, true)) }
     }
 
     /// Wraps a stream socket of another family, which never uses zero-copy.
@@ -95,12 +101,13 @@ impl UringStream {
 
 impl State {
     #[inline]
-    fn new(core: Rc<ShardCore>, fd: OwnedFd, may_zero_copy: bool) -> Self {
+    fn new(core: Rc<ShardCore>, fd: OwnedFd, is_tcp: bool) -> Self {
         Self {
             core,
             fd: RefCell::new(Some(Descriptor::new(fd))),
             handles: Cell::new(1),
-            may_zero_copy,
+            is_tcp,
+            coalescing: Coalescing::default(),
             is_in_batch: Cell::default(),
             has_replied: Cell::default(),
             is_shut: Cell::default(),
@@ -259,6 +266,7 @@ impl TcpStream for UringStream {
         if state.is_closed() {
             budget::charge().await;
         }
+        state.push_held();
         // A direct send would have passed the reply to the socket by now.
         state.cancel_queued_send();
         state.core.reap_cancelled(|| !state.is_queued_send_in_flight());
@@ -350,6 +358,7 @@ impl Drop for UringStream {
 
 /// Ends a stream without handles. The descriptor is closed when the operations in flight have ended.
 fn drop_last_handle(state: &Rc<State>) {
+    state.push_held();
     state.retract_receive();
     if Rc::strong_count(state) == 1 {
         return;

@@ -94,6 +94,10 @@ impl Receiving {
         matches!(self.end.get(), End::Failed(_) | End::Reset)
     }
 
+    pub(super) fn has_unread(&self) -> bool {
+        !self.inbox.borrow().is_empty()
+    }
+
     pub(super) fn unread_bytes(&self) -> usize {
         self.inbox.borrow().iter().map(|chunk| chunk.unread.len()).sum()
     }

@@ -18,9 +18,7 @@ use crate::base::budget;
 use crate::base::slots::Key;
 use crate::net::closed;
 use crate::operations::OpFuture;
-use crate::sys::{
-    AT_ONCE_BYTES_MAX, Completion, CompletionHandler, Descriptor, OnDrop, Submission, send_at_once,
-};
+use crate::sys::{AT_ONCE_BYTES_MAX, Completion, CompletionHandler, Descriptor, OnDrop, Submission};
 
 /// The sends that have to wait.
 #[derive(Default)]
@@ -67,7 +65,7 @@ impl State {
 
     /// Sends by a direct call. Returns `None` if the send has to go through the ring.
     #[inline]
-    pub(super) fn try_send(&self, bytes: &[u8]) -> Option<io::Result<usize>> {
+    pub(super) fn try_send(self: &Rc<Self>, bytes: &[u8]) -> Option<io::Result<usize>> {
         let is_short = (1..AT_ONCE_BYTES_MAX).contains(&bytes.len()) && !self.is_zero_copy(bytes.len());
         if !is_short || self.is_send_in_flight() || !self.core.may_call_directly() {
             return None;
@@ -75,7 +73,7 @@ impl State {
         if let Err(error) = self.check_no_gap() {
             return Some(Err(error));
         }
-        let sent = send_at_once(self.fd.borrow().as_ref()?, &[IoSlice::new(bytes)])?;
+        let sent = self.send_at_once(self.fd.borrow().as_ref()?, &[IoSlice::new(bytes)])?;
         self.core.count_direct_call(bytes.len());
         Some(sent)
     }
@@ -99,7 +97,7 @@ impl State {
     }
 
     fn is_zero_copy(&self, bytes: usize) -> bool {
-        self.may_zero_copy && self.core.zero_copy_bytes.is_some_and(|least| bytes >= least)
+        self.is_tcp && self.core.zero_copy_bytes.is_some_and(|least| bytes >= least)
     }
 
     /// Waits for earlier sends, then sends from the front of `buf`.
@@ -156,7 +154,7 @@ impl State {
             ready!(budget::poll_spend(cx));
             let fd = self.fd.borrow();
             let fd = fd.as_ref().ok_or_else(closed)?;
-            if let Some(sent) = send_at_once(fd, &slices[first..]) {
+            if let Some(sent) = self.send_at_once(fd, &slices[first..]) {
                 return Poll::Ready(sent.inspect(|count| self.core.count_direct_call(*count)));
             }
             let sending = self.sending();

@@ -35,7 +35,7 @@ impl State {
             Some(device) if device.schedule().is_some() || device.polled_part_bytes().is_some() => {
                 self.start_on_device(device, prepared, tag, class)
             }
-            _ => self.start(prepared, tag),
+            _ => self.start(prepared.may_block(self.may_be_remote), tag),
         }
     }
 
@@ -154,17 +154,27 @@ impl State {
         let op = self.start_transfer(prepared, write_tag(set), class);
         if !op.is_started() {
             self.writes.end(set);
+        } else {
+            self.note_write_begun();
         }
         op
+    }
+
+    fn note_write_begun(&self) {
+        if self.options.is_synchronous() {
+            self.core.spin.flush_started();
+        }
     }
 
     pub(super) fn start_linked(self: &Rc<Self>, write: Submission, sync: Submission) -> OpFuture {
         let set = self.writes.begin();
         let owner = Rc::clone(self) as Rc<dyn CompletionHandler>;
+        let write = write.may_block(self.may_be_remote);
         let op = OpFuture::start_linked(&self.core, write, sync, &owner, (write_tag(set), TAG_SYNC_DATA));
         if op.is_started() {
             self.op_started();
             self.note_sync_begun(None);
+            self.note_write_begun();
         } else {
             self.writes.end(set);
         }

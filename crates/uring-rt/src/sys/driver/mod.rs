@@ -303,7 +303,7 @@ impl Driver {
         if self.phase != Phase::Open {
             return Err(Closed::new(prepared, owner));
         }
-        let op = prepared.op;
+        let Submission { op, may_block, .. } = prepared;
         let payload = if prepared.owned.is_some() {
             let mut payload = self.payloads.take();
             payload.owned = prepared.owned;
@@ -328,7 +328,7 @@ impl Driver {
         if self.latency == Some(index) {
             self.preempt_flags.set(PreemptReason::UrgentInFlight);
         }
-        Ok((key, Sqe { user_data: key.to_bits(), is_linked: false, op }))
+        Ok((key, Sqe { user_data: key.to_bits(), is_linked: false, may_block, op }))
     }
 
     /// Returns whether an awaited operation has ended. If not, `cx` is woken when it ends.
@@ -370,6 +370,11 @@ impl Driver {
         !self.deferred.is_empty() || self.rings.iter().enumerate().any(has_work) || self.is_polling()
     }
 
+    /// See [`Ring::is_real`].
+    pub(crate) fn is_real(&self) -> bool {
+        self.rings.first().is_some_and(|main| main.ring.is_real())
+    }
+
     /// Whether a ring has submissions that the kernel has not taken yet.
     pub(crate) fn has_submissions(&self) -> bool {
         !self.deferred.is_empty() || self.rings.iter().any(|state| state.ring.pending() > 0)
@@ -388,9 +393,8 @@ impl Driver {
         }
     }
 
-    /// Whether operations that need not wait may bypass the ring. Not if a test's ring has to see all operations, and
-    /// not while durations are sampled.
-    pub(crate) fn may_be_bypassed(&self) -> bool {
+    /// Whether one system call submits many sends. Only the kernel's ring does that, and not while durations are sampled.
+    pub(crate) fn batches_sends(&self) -> bool {
         self.samples.is_none() && self.rings.first().is_some_and(|main| main.ring.is_kernel())
     }
 
@@ -539,7 +543,7 @@ impl RingState {
 
 /// A submission without a record, whose completion is ignored.
 fn unrecorded(op: Opcode) -> Sqe {
-    Sqe { user_data: USER_DATA_SILENT, is_linked: false, op }
+    Sqe { user_data: USER_DATA_SILENT, is_linked: false, may_block: false, op }
 }
 
 /// The tag of operations whose end the owner does not need to know.

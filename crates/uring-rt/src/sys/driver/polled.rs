@@ -93,7 +93,7 @@ impl Driver {
         record.ring = RingId::Main;
         let op = record.op;
         let whole = if let State::Part(whole, _) = record.state { whole } else { key };
-        self.push(RingId::Main, &[Sqe { user_data: key.to_bits(), is_linked: false, op }]);
+        self.push(RingId::Main, &[Sqe { user_data: key.to_bits(), is_linked: false, may_block: false, op }]);
         let record = self.records.get(whole).expect("a split operation must not end before its parts");
         if let Some(owner) = record.owner.as_ref().filter(|_| !is_for_now) {
             let completion = Completion {

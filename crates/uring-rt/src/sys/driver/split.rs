@@ -77,7 +77,7 @@ impl Driver {
         });
         let index = self.index_of(ring);
         self.rings[index].in_flight += 1;
-        self.push(ring, &[Sqe { user_data: key.to_bits(), is_linked: false, op }]);
+        self.push(ring, &[Sqe { user_data: key.to_bits(), is_linked: false, may_block: false, op }]);
     }
 
     /// Leaves parts out, as if each had been cancelled. Adds the remaining work to `effects`.

@@ -55,7 +55,8 @@ mod tests {
     use crate::sys::ring::sqe::Opcode;
 
     fn push(queue: &mut JobQueue, chain: &[u64]) {
-        let sqe = |&user_data| Sqe { user_data, is_linked: false, op: Opcode::Close { fd: -1 } };
+        let sqe =
+            |&user_data| Sqe { user_data, is_linked: false, may_block: false, op: Opcode::Close { fd: -1 } };
         queue.push(Chain(chain.iter().map(sqe).collect()));
     }
 

@@ -207,7 +207,9 @@ impl KernelRing {
     /// A shortcut of [`Self::entry`], for a read of a registered file into registered memory.
     #[inline]
     fn fixed_read(&self, sqe: &Sqe) -> Option<squeue::Entry> {
-        let Sqe { op: Opcode::Read { fd, to, len, offset }, is_linked: false, user_data } = *sqe else {
+        let Sqe { op: Opcode::Read { fd, to, len, offset }, is_linked: false, may_block: false, user_data } =
+            *sqe
+        else {
             return None;
         };
         let file = Fixed(self.files.of(fd)?.into());
@@ -595,6 +597,7 @@ fn entry_of(sqe: &Sqe, is_fixed: bool, slot: Option<u16>) -> squeue::Entry {
         Opcode::CancelAll => opcode::AsyncCancel2::new(CancelBuilder::any().all()).build(),
     };
     let entry = entry.user_data(sqe.user_data);
+    let entry = if sqe.may_block { entry.flags(squeue::Flags::ASYNC) } else { entry };
     if sqe.is_linked { entry.flags(squeue::Flags::IO_LINK) } else { entry }
 }
 

@@ -349,6 +349,10 @@ impl Ring for MockRing {
         into.append(&mut self.done);
     }
 
+    fn is_real(&self) -> bool {
+        false
+    }
+
     fn has_events(&self) -> bool {
         !self.done.is_empty() || !self.overflowed.is_empty()
     }

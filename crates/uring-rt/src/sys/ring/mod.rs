@@ -56,6 +56,11 @@ pub(crate) trait Ring {
     /// Whether there are completions, or would be after [`Self::enter`]. Costs no system call.
     fn has_events(&self) -> bool;
 
+    /// Whether this ring performs its operations in real time. A test's ring does not, and must see the same calls in each run.
+    fn is_real(&self) -> bool {
+        true
+    }
+
     /// Whether the ring can truncate files. The kernel's io_uring can since Linux 6.9.
     fn can_truncate(&self) -> bool {
         true

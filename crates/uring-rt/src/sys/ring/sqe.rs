@@ -22,6 +22,8 @@ pub(crate) struct Sqe {
     pub(crate) user_data: u64,
     /// Whether the next submission starts only after this one has succeeded in full.
     pub(crate) is_linked: bool,
+    /// See [`Submission::may_block`].
+    pub(crate) may_block: bool,
     pub(crate) op: Opcode,
 }
 
@@ -191,15 +193,17 @@ pub(crate) struct Submission {
     pub(crate) fills: Option<u32>,
     /// The charge for the device's time, if the device is scheduled.
     pub(crate) charge: Option<Charge>,
+    /// The kernel's first attempt, in the submitting thread, could wait for a server. So a worker does the operation.
+    pub(crate) may_block: bool,
 }
 
 impl Submission {
     fn new(fd: &Descriptor, op: Opcode, owned: Erased) -> Self {
-        Self { op, fd: Some(fd.keep_open()), owned: Some(owned), fills: None, charge: None }
+        Self { op, fd: Some(fd.keep_open()), owned: Some(owned), fills: None, charge: None, may_block: false }
     }
 
     fn without_memory(fd: &Descriptor, op: Opcode) -> Self {
-        Self { op, fd: Some(fd.keep_open()), owned: None, fills: None, charge: None }
+        Self { op, fd: Some(fd.keep_open()), owned: None, fills: None, charge: None, may_block: false }
     }
 
     /// The number of bytes that a read or write is to transfer. `None` for other operations.
@@ -221,6 +225,11 @@ impl Submission {
         Self { charge: Some(charge), ..self }
     }
 
+    #[inline]
+    pub(crate) fn may_block(self, may_block: bool) -> Self {
+        Self { may_block, ..self }
+    }
+
     /// The range of the file that a write covers. `None` for other operations.
     pub(crate) fn written_range(&self) -> Option<std::ops::Range<u64>> {
         match self.op {
@@ -233,7 +242,14 @@ impl Submission {
     pub(crate) fn read<B: IoBufMut>(fd: &Descriptor, mut buf: B, offset: u64) -> Self {
         let (to, len) = (buf.stable_mut_ptr(), clip(buf.bytes_total()));
         let op = Opcode::Read { fd: fd.as_raw_fd(), to, len, offset };
-        Self { op, fd: Some(fd.keep_open()), owned: Some(Erased::new(buf)), fills: Some(len), charge: None }
+        Self {
+            op,
+            fd: Some(fd.keep_open()),
+            owned: Some(Erased::new(buf)),
+            fills: Some(len),
+            charge: None,
+            may_block: false,
+        }
     }
 
     pub(crate) fn write<B: IoBuf>(fd: &Descriptor, buf: B, offset: u64) -> Self {
@@ -249,6 +265,7 @@ impl Submission {
             owned: Some(Erased::new(buf)),
             fills: Some(len),
             charge: None,
+            may_block: false,
         }
     }
 
@@ -352,14 +369,21 @@ impl Submission {
 
     /// Closes a descriptor that no other operation can name. The owner of the operation must keep `fd` until its end.
     pub(crate) fn close(fd: &OwnedFd) -> Self {
-        Self { op: Opcode::Close { fd: fd.as_raw_fd() }, fd: None, owned: None, fills: None, charge: None }
+        Self {
+            op: Opcode::Close { fd: fd.as_raw_fd() },
+            fd: None,
+            owned: None,
+            fills: None,
+            charge: None,
+            may_block: false,
+        }
     }
 
     pub(crate) fn timeout(after: Duration) -> Self {
         let seconds = i64::try_from(after.as_secs()).unwrap_or(i64::MAX);
         let after = Box::new([seconds, i64::from(after.subsec_nanos())]);
         let op = Opcode::Timeout { after: std::ptr::from_ref(&*after) };
-        Self { op, fd: None, owned: Some(Erased::new(after)), fills: None, charge: None }
+        Self { op, fd: None, owned: Some(Erased::new(after)), fills: None, charge: None, may_block: false }
     }
 
     /// Receives a datagram through `message`, which the outcome returns.
@@ -377,6 +401,7 @@ impl Submission {
             owned: Some(Erased::new((buf, message))),
             fills: Some(len),
             charge: None,
+            may_block: false,
         }
     }
 
@@ -406,6 +431,25 @@ impl Default for Stat {
 }
 
 impl Stat {
+    /// Returns the metadata that the kernel has cached for an open file. On a remote file system, they may be stale.
+    ///
+    /// If the times are read, Linux updates them at the next write, which slows the next sync by a third.
+    pub(crate) fn cached(fd: &impl AsRawFd, has_times: bool) -> Option<Self> {
+        let mut stat = Self::default();
+        let flags = libc::AT_EMPTY_PATH | libc::AT_STATX_DONT_SYNC;
+        let times = if has_times { 0 } else { libc::STATX_MTIME | libc::STATX_ATIME | libc::STATX_BTIME };
+        let mask = STATX_WANTED & !times | libc::STATX_MNT_ID;
+        // SAFETY: the path is a C string, and the call writes one `statx`.
+        let result = unsafe { libc::statx(fd.as_raw_fd(), c"".as_ptr(), flags, mask, &raw mut stat.raw) };
+        stat.raw.stx_mask &= !times;
+        (result == 0).then_some(stat)
+    }
+
+    /// The number of the file's mount in `/proc/self/mountinfo`. Linux reports it since 5.8.
+    pub(crate) fn mount(&self) -> Option<u64> {
+        (self.raw.stx_mask & libc::STATX_MNT_ID != 0).then_some(self.raw.stx_mnt_id)
+    }
+
     /// The inode number.
     pub(crate) fn number(&self) -> u64 {
         self.raw.stx_ino

@@ -53,6 +53,17 @@ impl ReadyList {
         self.first.get().is_none()
     }
 
+    /// The last ready task.
+    pub(crate) fn last(&self) -> Option<TaskRef> {
+        self.first.get().and(self.last.get()).map(task_in_list)
+    }
+
+    /// The [address](TaskRef::address) of the last ready task.
+    #[inline]
+    pub(crate) fn last_id(&self) -> Option<usize> {
+        self.first.get().and(self.last.get()).map(|last| last.addr().get())
+    }
+
     /// The number of ready tasks. Walks through the whole list.
     pub(crate) fn count(&self) -> usize {
         self.iter().count()
@@ -125,6 +136,16 @@ impl TaskRef {
         let was_idle = queue.is_idle();
         let _ = self.into_raw();
         was_idle
+    }
+
+    /// Moves this task and all that are before it in its queue to the back. Does nothing if the task is not queued.
+    pub(crate) fn move_to_back_with_earlier(&self) {
+        let queue = self.queue();
+        // Only a task in a queue has a successor, and then the queue has a last task.
+        let (Some(last), Some(next)) = (queue.last.get(), self.header().next_ready.take()) else { return };
+        // SAFETY: the queue is not empty, and owns a reference to each of its tasks.
+        unsafe { last.as_ref() }.next_ready.set(queue.first.replace(Some(next)));
+        queue.last.set(Some(self.header));
     }
 }
 

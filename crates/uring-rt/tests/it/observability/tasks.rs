@@ -63,7 +63,7 @@ fn waits_for_sockets_timers_and_tasks_are_listed() {
             let (there, _) = listener.accept().await.unwrap();
             let socket = world.network().bind_udp(loopback()).await.unwrap();
 
-            let read = wait_reasons(&world, &tasks, async move { here.read(vec![0; 1]).await.0 }).await;
+            let read = wait_reasons(&world, &tasks, here.read(vec![0; 1])).await;
             assert!(read.len() == 1 && read[0].starts_with("recv of descriptor "), "{read:?}");
             let accept =
                 wait_reasons(&world, &tasks, async move { listener.accept().await.map(|_| ()) }).await;
@@ -77,6 +77,9 @@ fn waits_for_sockets_timers_and_tasks_are_listed() {
                 world.task().spawn("writes", async move { other.write_all(vec![0; 64 << 20]).await.0 });
             let read = wait_reasons(&world, &tasks, async move { there.read(vec![0; 1]).await.0 }).await;
             assert!(read.len() == 1 && read[0].starts_with("recv of descriptor "), "listed once: {read:?}");
+            while tasks().iter().any(|task| task.name == "writes" && task.is_ready) {
+                world.task().yield_now().await;
+            }
             let send = waits_for(&tasks(), "writes");
             assert!(send.len() == 1 && send[0].starts_with("send of descriptor "), "{send:?}");
             drop(writes);
