@@ -24,14 +24,27 @@ def call(member, method, **keys):
     return json.loads(body)
 
 
-def write(key):
-    call(random.choice(MEMBERS), "put", key=key)
-    confirmed.add(key)
+def record(process, kind, f, value):
+    """With a history, the search also checks that writes go on beside a faulty member."""
+    with open(os.environ["SAMESTEP_HISTORY"], "a") as history:
+        print(json.dumps({"process": process, "type": kind, "f": f, "value": value}), file=history)
+
+
+def write():
+    number = next(numbers)
+    record(number, "invoke", "add", number)
+    call(random.choice(MEMBERS), "put", key=f"key/{number}")
+    record(number, "ok", "add", number)
+    confirmed.add(number)
 
 
 def read(member):
+    process = next(numbers)
+    record(process, "invoke", "read", None)
     reply = call(member, "range", key="key/", range_end="key0")
-    return {base64.b64decode(pair["key"]).decode() for pair in reply.get("kvs", [])}
+    stored = {int(base64.b64decode(pair["key"]).removeprefix(b"key/")) for pair in reply.get("kvs", [])}
+    record(process, "ok", "read", sorted(stored))
+    return stored
 
 
 def retry(action, *arguments):
@@ -47,14 +60,14 @@ def retry(action, *arguments):
 
 
 end = time.monotonic() + int(os.environ["SAMESTEP_FAULT_SECONDS"])
-confirmed = set()
-for number in itertools.takewhile(lambda _: time.monotonic() < end, itertools.count()):
+confirmed, numbers = set(), itertools.count()
+while time.monotonic() < end:
     with suppress(OSError, HTTPException):
-        write(f"key/{number}")
+        write()
     time.sleep(0.05)
 
 # Without this key, a cluster that confirms nothing would pass.
-retry(write, "key/last")
+retry(write)
 
 for member in MEMBERS:
     if lost := confirmed - retry(read, member):

@@ -25,6 +25,8 @@ services:
 
 x-samestep:
   clients: [client]
+  checker: set
+  faults: {survives: 1}
   vary:
     SNAPSHOT_COUNT: [100000, 50]
   upgrade:

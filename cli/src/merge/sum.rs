@@ -172,7 +172,9 @@ fn notes(inputs: &[Input]) -> Vec<Note> {
     let notes = grouped(all, |(note, _)| (note.kind, note.key.clone()), |(_, shards), _| *shards += 1);
     let is_kept = |(note, shards): &(Note, usize)| match note.kind {
         NoteKind::Warning | NoteKind::SavedFailure | NoteKind::NotChecked => true,
-        NoteKind::NotTried | NoteKind::Detail => *shards >= searched,
+        // The gaps are those of one shard, as their number of runs shows.
+        NoteKind::Progress if note.key == "gaps" => true,
+        NoteKind::NotTried | NoteKind::Detail | NoteKind::Progress => *shards >= searched,
     };
     notes.into_iter().filter(is_kept).map(|(note, _)| note).collect()
 }

@@ -140,7 +140,7 @@ fn escaped(text: &str) -> String {
     escape_html(&printable(text))
 }
 
-const LEGEND: [(Effect, &str); 16] = [
+const LEGEND: [(Effect, &str); 17] = [
     (Effect::Crash, "The service is killed or loses power, and starts again."),
     (Effect::PowerCut, "A crash that can lose unsynced data."),
     (Effect::ChildKill, "One child process is killed, and its container stays up."),
@@ -157,6 +157,7 @@ const LEGEND: [(Effect, &str); 16] = [
     (Effect::FlippedBit, "A bit of a stored file changes."),
     (Effect::LostDisk, "The service starts again with the disk of its first start."),
     (Effect::NewAddress, "The service starts again with another IP address."),
+    (Effect::OldDisk, "The service starts again with an older copy of its disk."),
 ];
 const HEAD: &str = r#"<!doctype html>
 <html lang="en">

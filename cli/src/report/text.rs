@@ -19,7 +19,7 @@ impl Report {
         }
         let remarks = self.lines(|kind| match kind {
             NoteKind::Warning | NoteKind::SavedFailure => true,
-            NoteKind::NotTried | NoteKind::NotChecked => shows_extent,
+            NoteKind::NotTried | NoteKind::NotChecked | NoteKind::Progress => shows_extent,
             NoteKind::Detail => is_verbose,
         });
         text.extend(remarks.first().map(|_| '\n'));

@@ -2,6 +2,7 @@
 
 mod abandoned;
 mod assertions;
+mod availability;
 mod branch_points;
 mod broken_examples;
 mod crash;

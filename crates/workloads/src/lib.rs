@@ -23,6 +23,7 @@ mod guest;
 mod workload;
 
 pub use client::{AsyncClient, Client, Fallible, Watcher};
+pub use driver::padded;
 pub use generators::Model;
 pub use history::{Checker, ParseCheckerError};
 /// The checkers, with their operations and outcomes.

@@ -13,7 +13,7 @@ use samestep_sim::{Node, Test};
 
 use crate::client::{AsyncClient, Client, Watcher};
 use crate::connector::Direct;
-use crate::driver::{Driver, PAUSE_MIN, Settings, watch};
+use crate::driver::{Driver, PAUSE_MIN, Settings, VALUE_BYTES_MAX, watch};
 use crate::generators::Model;
 use crate::guest::{Configure, Remote, Store};
 
@@ -26,6 +26,8 @@ use crate::guest::{Configure, Remote, Store};
 /// 2. **Work.** Each client calls one server, and draws another one after an error, a timeout or four refusals. Each
 ///    confirmed write is [progress](samestep_sim::mark_progress) for the search. With several servers, each also has a
 ///    reader, which never leaves it, and reads the last confirmed write.
+///    Under a [lasting fault](samestep_sim::Node::survives), each kind of call must go on, and so must each reader of a
+///    healthy server, and the watchers.
 /// 3. **Final reads.** After healing, a server must confirm a write. Then a client reads everything through each server,
 ///    and the checker judges all calls.
 ///
@@ -49,6 +51,7 @@ impl<M: Model> Workload<M> {
             settle_time: Duration::from_secs(2),
             recovery_limit: Duration::from_secs(60),
             has_readers: true,
+            value_bytes_max: None,
             watchers: None,
         };
         Self {
@@ -99,6 +102,26 @@ impl<M: Model> Workload<M> {
         );
         assert!(M::WRITTEN.is_some(), "watchers need the checker `Set`, `Log` or `Registers`");
         self.settings.watchers = Some((count, watch::<W>));
+        self
+    }
+
+    /// Gives some writes a value of up to `max` bytes. Default: none. The adapter must write each value as
+    /// [`padded`](crate::padded) returns it. [`Bank`](samestep_oracle::Bank) has no such values.
+    ///
+    /// A quarter of the runs has about 30 large values. Some later runs also limit the links between servers to `max` bytes
+    /// per second, but no less than 8 Mbit/s, and raise the timeout to match. Large writes must then go on if other calls do.
+    ///
+    /// # Panics
+    ///
+    /// If `max` is not from 1 to 64 MiB.
+    #[must_use]
+    #[track_caller]
+    pub fn value_bytes(mut self, max: usize) -> Self {
+        assert!(
+            (1..=VALUE_BYTES_MAX).contains(&max),
+            "a value can have 1 to {VALUE_BYTES_MAX} bytes, not {max}"
+        );
+        self.settings.value_bytes_max = Some(max);
         self
     }
 

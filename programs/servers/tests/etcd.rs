@@ -32,7 +32,8 @@ fn confirmed_changes_survive_faults() {
                 --initial-cluster=etcd-0=http://etcd-0:2380,etcd-1=http://etcd-1:2380,etcd-2=http://etcd-2:2380";
             let etcd = samestep_guest::Program::executable(programs_servers::find("etcd").unwrap());
             Ok(etcd.args(flags.replace('X', node.name()).split(' ')).run(node.providers()).await?)
-        });
+        })
+        .survives(1);
         Workload::new(Set::new()).on_servers::<Etcd>(test, "etcd");
         test.ext4_disks();
         test.chaos(samestep_sim::Chaos::datacenter().for_secs(10).without_first_start_crashes());

@@ -112,7 +112,7 @@ pub(super) const SETTINGS: Keys = Keys::new(
      crash_templates vary upgrade",
     "",
 );
-pub(super) const FAULTS: Keys = Keys::new("preset spare with without power_cuts", "");
+pub(super) const FAULTS: Keys = Keys::new("preset spare with without power_cuts survives", "");
 pub(super) const SERVICE: Keys = Keys {
     honoured: "image build command entrypoint environment env_file working_dir user depends_on healthcheck \
                volumes tmpfs configs secrets restart stop_signal stop_grace_period hostname domainname \

@@ -258,6 +258,8 @@ pub(crate) struct Faults {
     pub(crate) without: Vec<FaultKind>,
     /// The limit in one run.
     pub(crate) power_cuts: Option<u32>,
+    /// The number of dead servers that each larger cluster survives.
+    pub(crate) survives: usize,
 }
 
 /// The families of faults that a file can leave out with one name.

@@ -126,6 +126,7 @@ impl Loader<'_> {
             problems.recover(plan.check_upgrade(&plan.containers[index]));
         }
         problems.recover(plan.check_disk_failures());
+        problems.recover(plan.check_survival());
         problems.check()?;
         for (version, (next, _)) in (1..).zip(upgrades) {
             let pairs = plan.containers.iter_mut().zip(next);
@@ -222,14 +223,22 @@ impl Plan {
     pub(crate) fn victims_of(&self, failure: DiskFailure) -> Vec<usize> {
         let is_victim = |index: &usize| {
             let container = &self.containers[*index];
-            let has_copy =
-                || self.containers.iter().filter(|other| container.is_sibling_of(other)).count() > 1;
             container.role == Role::Server
                 && !self.settings.faults.spare.contains(&container.service.name)
                 && self.templates.iter().flatten().all(|command| command.container != *index)
-                && (failure != DiskFailure::Lost || has_copy())
+                && (!needs_replica(failure) || self.cluster_size(container) > 1)
         };
         (0..self.containers.len()).filter(is_victim).collect()
+    }
+
+    fn cluster_size(&self, container: &ContainerPlan) -> usize {
+        self.containers.iter().filter(|other| container.is_sibling_of(other)).count()
+    }
+
+    /// The number of dead servers that the cluster of `container` is declared to survive.
+    pub(crate) fn survives(&self, container: &ContainerPlan) -> usize {
+        let count = self.settings.faults.survives;
+        if container.role == Role::Server && self.cluster_size(container) > count { count } else { 0 }
     }
 
     /// The names of the servers that can get a new address. `None` if the file does not ask for that.
@@ -318,13 +327,25 @@ impl Plan {
         }
     }
 
+    fn check_survival(&self) -> Result<()> {
+        let count = self.settings.faults.survives;
+        if count == 0 || self.containers.iter().any(|it| self.survives(it) > 0) {
+            return Ok(());
+        }
+        Err(format!(
+            "`faults.survives` is {count}, but no cluster has more servers than that: lower it, or give the servers of a \
+             cluster names that differ only in digits, such as db1 and db2"
+        )
+        .into())
+    }
+
     fn check_disk_failures(&self) -> Result<()> {
         let Some(failure) = self.settings.faults.with.iter().find(|it| self.victims_of(**it).is_empty())
         else {
             return Ok(());
         };
         let name = failure.name();
-        let replica = if *failure == DiskFailure::Lost { ", and that has a replica" } else { "" };
+        let replica = if needs_replica(*failure) { ", and that has a replica" } else { "" };
         Err(format!(
             "`{name}` needs a server that is not spared, that has no test commands{replica}: remove it from `faults.with`"
         )
@@ -411,6 +432,11 @@ fn in_service(
 ) -> impl Fn(Box<dyn Error + Send + Sync>) -> Box<dyn Error + Send + Sync> + use<> {
     let location = format!("{}: service {}", service.location, service.name);
     move |error| Located(location.clone(), error).into()
+}
+
+/// A single server loses data with its disk.
+const fn needs_replica(failure: DiskFailure) -> bool {
+    matches!(failure, DiskFailure::Lost | DiskFailure::Old)
 }
 
 /// Apart from the addresses that sim gives to a test's own members.

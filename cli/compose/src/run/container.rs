@@ -159,10 +159,10 @@ impl Container {
         Program::executable(path).service(service).compute_limit(COMPUTE_LIMIT)
     }
 
-    /// A program that starts before readiness cannot know the length of its run, so it always gets the full one.
+    /// A program that starts before readiness cannot know whether its run is short, so it gets at least the full length.
     fn workload_time(&self) -> Duration {
-        let length = self.system.supervisor.short_length().filter(|_| self.plan().starts_when_ready);
-        length.unwrap_or_else(|| self.system.plan.duration())
+        let (length, full) = (self.system.supervisor.short_length(), self.system.plan.duration());
+        length.filter(|length| self.plan().starts_when_ready || *length > full).unwrap_or(full)
     }
 
     fn service_of(&self, user: &User) -> Service {

@@ -10,6 +10,9 @@ use crate::world::{registry::current, try_enter};
 /// tenth. After a burst of faults, the search also waits for the next mark, so that the system recovers before it is
 /// hit again.
 ///
+/// Each name is also a kind of call that must go on under a [lasting fault](crate::Node::survives). If a word of the name
+/// is a server, as in `reads at db-1`, the kind must go on only while that server is healthy.
+///
 /// Call this function from a task, or from a program that runs as a guest. Outside of a run, it does nothing. A test
 /// can use 16 names. Further names are not counted, and cause a warning.
 ///

@@ -294,7 +294,10 @@ impl Check {
         assert!(report.failed.is_empty(), "{}", explain());
         assert!(!self.is_inconclusive(&report), "{}{ALLOW_INCONCLUSIVE}", explain());
         let notes = unused_faults_text(&report) + &lines(notes(&report)) + &verdict_text(&report);
-        let (work, reach) = (lines(report.work.note()), lines(reach(&report, "SIM_SEEDS")));
+        let (work, reach) = (
+            lines(report.work.note().into_iter().chain(report.availability.note())),
+            lines(reach(&report, "SIM_SEEDS")),
+        );
         let output = format!("{name}: {} seeds passed\n{}{work}{reach}", report.runs, notes.trim_start());
         if notes.is_empty() && !report.reach.is_growing() && environment.time_limit.is_none() {
             eprint!("{output}");

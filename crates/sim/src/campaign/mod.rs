@@ -126,6 +126,7 @@ pub(crate) struct CampaignReport {
     pub(crate) reach: Reach,
     pub(crate) tally: Tally,
     pub(crate) work: WorkSummary,
+    pub(crate) availability: search::availability::Availability,
     /// Number of crash points that were tried, if the plan asks for them.
     pub(crate) crash_points: Option<usize>,
     pub(crate) checks: Checks,

@@ -36,6 +36,8 @@ pub(super) struct Device {
     throttle_factors: Range<u64>,
     throttled_until: SimTime,
     throttle_factor: u64,
+    /// The time that each sync takes in addition.
+    pub(super) extra_sync_nanos: u64,
 }
 
 /// The kind and size of an operation.
@@ -68,6 +70,7 @@ impl Device {
             throttle_factors: configuration.throttle_factor.clone(),
             throttled_until: SimTime::ZERO,
             throttle_factor: 1,
+            extra_sync_nanos: 0,
         }
     }
 
@@ -88,7 +91,8 @@ impl Device {
         let slot = (0..self.slots.len()).min_by_key(|slot| self.slots[*slot]).unwrap_or(0);
         let begins = ready.max(self.slots[slot]).max(self.taken_in);
         self.taken_in = begins.after_nanos(share.saturating_mul(factor));
-        let delay = if matches!(load, Load::Sync) { self.delay_of_sync(kernel) } else { 0 };
+        let delay =
+            if matches!(load, Load::Sync) { self.extra_sync_nanos + self.delay_of_sync(kernel) } else { 0 };
         let over = self.taken_in.after_nanos(latency.saturating_mul(factor).saturating_add(delay));
         self.slots[slot] = over;
         over
@@ -106,6 +110,7 @@ impl Device {
 
     /// Ends a stall and a throttle for further operations.
     pub(super) fn end_delays(&mut self, now: SimTime) {
+        self.extra_sync_nanos = 0;
         if now < self.stalled_until.max(self.throttled_until) {
             self.stalled_until = now;
             self.throttled_until = now;

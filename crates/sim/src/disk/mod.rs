@@ -344,6 +344,11 @@ impl Disks {
         kernel.fault(FaultFamily::DiskStall, Some(node), || format!("until {until}"));
     }
 
+    /// Lets each sync of a disk take `time` longer, until its delays end.
+    pub(crate) fn slow_syncs(&mut self, node: NodeId, time: std::time::Duration) {
+        self.nodes[node.0 as usize].device.extra_sync_nanos = time.as_nanos().try_into().unwrap_or(u64::MAX);
+    }
+
     /// Decides the effect of the node's next crash, which is otherwise drawn.
     pub(crate) fn set_next_crash(&mut self, node: NodeId, kind: CrashKind) {
         self.nodes[node.0 as usize].next_crash = Some(kind);

@@ -27,6 +27,8 @@ pub enum NoteKind {
     NotTried,
     /// A part of the result that no check has covered.
     NotChecked,
+    /// The progress under lasting faults.
+    Progress,
     /// A problem on which a user can act.
     Warning,
     /// A statistic, or any other fact that needs no action.
@@ -52,6 +54,7 @@ impl fmt::Display for Note {
         let label = match self.kind {
             NoteKind::NotTried => "not tried: ",
             NoteKind::NotChecked => "not checked: ",
+            NoteKind::Progress => "progress: ",
             NoteKind::Warning => "warning: ",
             NoteKind::SavedFailure | NoteKind::Detail => "",
         };

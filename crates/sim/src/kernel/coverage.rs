@@ -25,6 +25,8 @@ pub(crate) struct Seen {
     pub(crate) dependencies: BTreeSet<NodeId>,
     /// Whether a node has connected to another.
     pub(crate) has_connections: bool,
+    /// Whether the test reports the calls that succeed: by marks, by a workload or in a history.
+    pub(crate) has_calls: bool,
     /// The nodes with a child process that a fault could kill.
     pub(crate) parents: BTreeSet<NodeId>,
     /// The sequences of disk calls during the workload. Only the run without faults of a Compose file has them.
@@ -43,6 +45,7 @@ pub(crate) struct Step {
 impl Seen {
     pub(crate) fn absorb(&mut self, other: &Self) {
         self.parents.extend(&other.parents);
+        self.has_calls |= other.has_calls;
         self.has_connections |= other.has_connections;
         self.dependencies.extend(&other.dependencies);
         self.has_disk_changes |= other.has_disk_changes;

@@ -1,9 +1,12 @@
 //! Measures how much work a run does, and knows whether its servers have completed their first start.
 
+pub(crate) mod duties;
+
 use std::collections::BTreeMap;
 use std::task::Waker;
 use std::time::Duration;
 
+use self::duties::Duties;
 use crate::kernel::coverage::Seen;
 use crate::kernel::time::SimTime;
 use crate::kernel::trace::DiskOperation;
@@ -42,6 +45,7 @@ pub(crate) struct Progress {
     work: Work,
     since: SimTime,
     pub(crate) seen: Seen,
+    pub(crate) duties: Duties,
     /// The result of [`Self::stop_counting`].
     pub(crate) measured: Option<Work>,
     /// Whether the test has a setup that has not ended.
@@ -62,8 +66,16 @@ pub(crate) struct Progress {
 
 #[derive(Debug)]
 enum Member {
-    Client { awaits_answer: bool },
+    Client(Client),
     Server(Server),
+}
+
+#[derive(Debug, Default)]
+struct Client {
+    awaits_answer: bool,
+    answers: u64,
+    /// The number of syncs that the receiver of its last request had completed by then.
+    syncs_before: u64,
 }
 
 #[derive(Debug, Default)]
@@ -97,7 +109,7 @@ impl Progress {
         self.members.push(if is_server {
             Member::Server(Server { group, booted_at: Some(SimTime::ZERO), ..Server::default() })
         } else {
-            Member::Client { awaits_answer: false }
+            Member::Client(Client::default())
         });
     }
 
@@ -234,8 +246,8 @@ impl Progress {
             server.connects += u64::from(from != to);
         }
         match self.members.get_disjoint_mut([from.0 as usize, to.0 as usize]) {
-            Ok([Member::Client { awaits_answer }, Member::Server(_)]) => {
-                *awaits_answer = true;
+            Ok([Member::Client(client), Member::Server(_)]) => {
+                client.awaits_answer = true;
                 self.work.connects += 1;
             }
             Ok([Member::Server(caller), Member::Server(server)]) if caller.group != server.group => {
@@ -269,7 +281,7 @@ impl Progress {
     }
 
     fn is_client(&self, node: NodeId) -> bool {
-        matches!(self.members.get(node.0 as usize), Some(Member::Client { .. }))
+        matches!(self.members.get(node.0 as usize), Some(Member::Client(_)))
     }
 
     /// Handles an attempt to reach an unused address, or a `name` that no member has.
@@ -286,9 +298,13 @@ impl Progress {
     #[inline]
     pub(crate) fn send(&mut self, from: NodeId, to: NodeId, now: SimTime) -> bool {
         match self.members.get_disjoint_mut([from.0 as usize, to.0 as usize]) {
-            Ok([Member::Client { awaits_answer }, Member::Server(_)]) => *awaits_answer = true,
-            Ok([Member::Server(server), Member::Client { awaits_answer }]) if *awaits_answer => {
-                *awaits_answer = false;
+            Ok([Member::Client(client), Member::Server(server)]) => {
+                client.awaits_answer = true;
+                client.syncs_before = server.sync_count;
+            }
+            Ok([Member::Server(server), Member::Client(client)]) if client.awaits_answer => {
+                client.awaits_answer = false;
+                client.answers += 1;
                 server.has_started = true;
                 self.work.answers += 1;
                 self.last_answerer = Some(from);
@@ -301,6 +317,26 @@ impl Progress {
             _ => {}
         }
         false
+    }
+
+    /// Whether a message would be an answer. A rare one goes to a client that makes few calls, such as an operator. If the
+    /// server ever syncs, it must also have done so since the request, which it would not do for a refusal.
+    pub(super) fn is_answer(&self, from: NodeId, to: NodeId, must_be_rare: bool) -> bool {
+        let (Some(Member::Server(server)), Some(Member::Client(client))) =
+            (self.members.get(from.0 as usize), self.members.get(to.0 as usize))
+        else {
+            return false;
+        };
+        let is_busier =
+            |it: &Member| matches!(it, Member::Client(it) if it.answers > RARE_ONE_IN * client.answers);
+        let has_synced = server.sync_count == 0 || server.sync_count > client.syncs_before;
+        client.awaits_answer && (!must_be_rare || (has_synced && self.members.iter().any(is_busier)))
+    }
+
+    /// Notes that the test reports its calls. Returns whether this run judges them.
+    pub(crate) fn wants_successes(&mut self) -> bool {
+        self.seen.has_calls = true;
+        self.duties.is_watching()
     }
 
     pub(crate) fn peer_messages(&mut self, node: NodeId) -> u64 {
@@ -334,6 +370,9 @@ impl<E> Kernel<E> {
             None if has_room => _ = progress.work.marks.insert(name.to_owned(), 1),
             None => return false,
         }
+        if progress.wants_successes() {
+            progress.duties.add_success(name, self.now.since_start());
+        }
         if progress.last_mark.replace(self.now).is_none() {
             progress.end_first_starts();
         }
@@ -365,7 +404,7 @@ impl Server {
 fn server_mut(members: &mut [Member], node: NodeId) -> Option<&mut Server> {
     match members.get_mut(node.0 as usize)? {
         Member::Server(server) => Some(server),
-        Member::Client { .. } => None,
+        Member::Client(_) => None,
     }
 }
 
@@ -377,5 +416,7 @@ fn elapsed(since: SimTime, now: SimTime) -> Duration {
 const FIRST_START_MAX: Duration = Duration::from_secs(1);
 /// The time in which a server that gives up on a peer exits.
 const MISSED_PEER_TIME: Duration = Duration::from_secs(2);
+/// A client is rare if another one has had this many times as many answers.
+const RARE_ONE_IN: u64 = 4;
 /// Maximum number of names of marks, in a run and in a search.
 pub(crate) const MARKS_MAX: usize = 16;

@@ -61,6 +61,10 @@ pub(crate) enum Arming {
     Calls(DiskCalls),
     /// The start of any call that changes the disk of this node.
     NextCall(NodeId),
+    /// An answer of a server to a client. Each rare one has a chance of one half.
+    Answer {
+        is_rare: bool,
+    },
     /// All events with classes, as if none had happened before. Disk calls have this rarity.
     Burst {
         rarity: u32,
@@ -178,6 +182,7 @@ impl Triggers {
             | Arming::Reported
             | Arming::Calls(_)
             | Arming::NextCall(_)
+            | Arming::Answer { .. }
             | Arming::Off => return None,
             Arming::Burst { rarity: of_disk } => {
                 let count = increment(self.burst_counts.entry((node, class)).or_default());
@@ -230,6 +235,11 @@ impl<E> Kernel<E> {
     pub(crate) fn send(&mut self, node: NodeId, peer: Option<NodeId>, bytes: u64) {
         if self.triggers.rarities.send > 0 {
             self.classify_send(node, peer, bytes);
+        }
+        if let Arming::Answer { is_rare } = self.triggers.arming
+            && peer.is_some_and(|peer| bytes > 0 && self.progress.is_answer(node, peer, is_rare))
+        {
+            self.fire(0, Fired { source: Source::Send, node, peer }, 1 + u32::from(is_rare));
         }
     }
 

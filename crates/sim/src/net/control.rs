@@ -29,8 +29,23 @@ impl Network {
         });
     }
 
-    /// Restores the latency from before [`Self::slow_down`].
+    /// Adds a delay to the link from the first node to the second, and can limit its bytes per second.
+    pub(crate) fn delay_link(&mut self, [from, to]: [NodeId; 2], delay: Duration, bandwidth: Option<u64>) {
+        let link = self.link_mut(link_between(from, to));
+        let before = (link.id, link.delay, link.bandwidth);
+        link.delay += duration_nanos(delay);
+        link.bandwidth = bandwidth.unwrap_or(link.bandwidth);
+        link.note_change();
+        self.slowed_links.push(before);
+    }
+
+    /// Restores the speed from before [`Self::slow_down`] and [`Self::delay_link`].
     pub(crate) fn end_slow_down(&mut self) {
+        while let Some((id, delay, bandwidth)) = self.slowed_links.pop() {
+            let link = self.link_mut(id);
+            (link.delay, link.bandwidth) = (delay, bandwidth);
+            link.note_change();
+        }
         self.settings.way = self.settings.healthy_way.take().unwrap_or(self.settings.way);
     }
 

@@ -99,6 +99,8 @@ pub(crate) struct Network {
     pub(crate) send_faults: Option<Box<SendFaults>>,
     filter: MessageFilter,
     messages_sent: u64,
+    /// The links that [`Self::delay_link`] has changed, each with its earlier delay and bandwidth.
+    slowed_links: Vec<(LinkId, u64, u64)>,
     /// Whether no fault ever closed, held or slowed anything, and no rule was set. Then nothing stops a segment.
     is_undisturbed: bool,
     have_faults_ended: bool,
@@ -128,6 +130,7 @@ impl Network {
             send_faults: None,
             filter: MessageFilter::default(),
             messages_sent: 0,
+            slowed_links: Vec::new(),
             have_faults_ended: false,
             has_containers: false,
         }

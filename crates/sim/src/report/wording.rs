@@ -11,6 +11,8 @@ pub(crate) struct Wording {
     pub(crate) set_duration: &'static str,
     pub(crate) use_datacenter: &'static str,
     pub(crate) use_ext4: &'static str,
+    pub(crate) work_time: &'static str,
+    pub(crate) no_calls: &'static str,
     pub(crate) member: &'static str,
     /// The subject of a sentence about the test's own decisions.
     pub(super) picks: &'static str,
@@ -35,6 +37,8 @@ impl Wording {
         set_duration: "`Chaos::for_secs`",
         use_datacenter: "`Chaos::datacenter()`",
         use_ext4: "call `Test::ext4_disks`",
+        work_time: "`SimContext::chaos_time`",
+        no_calls: "the test has no workload, and never calls `mark_progress`",
         member: "member",
         picks: "`Test::pick` or `Test::within`, in the test or its workload, adds to its minimum",
         task_order: Some("the order of ready tasks is changed by"),
@@ -48,6 +52,8 @@ impl Wording {
         set_duration: "`x-samestep.duration`",
         use_datacenter: "`faults: datacenter`",
         use_ext4: "set `disk: ext4`",
+        work_time: "$SAMESTEP_FAULT_SECONDS",
+        no_calls: "no client writes its calls to $SAMESTEP_HISTORY",
         member: "service",
         picks: "the test commands are chosen by",
         ..Self::RUST

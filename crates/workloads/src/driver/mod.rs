@@ -1,6 +1,7 @@
 //! The three phases of a workload: the setup, the clients, and the final reads.
 
 mod coverage;
+mod large;
 mod session;
 mod verdict;
 mod watches;
@@ -14,6 +15,9 @@ use samestep_oracle::{Answer, CallId, RecordedCall, Recording};
 use samestep_provider_traits::{JoinHandle, RandomProvider, TaskProvider, TimeProvider};
 use samestep_sim::{SimContext, Test};
 
+pub(crate) use self::large::BYTES_MAX as VALUE_BYTES_MAX;
+use self::large::LargeValues;
+pub use self::large::padded;
 use self::session::{Attempt, Session};
 pub(crate) use self::watches::{Watch, watch};
 use crate::client::Fallible;
@@ -30,6 +34,7 @@ pub(crate) struct Settings {
     pub(crate) settle_time: Duration,
     pub(crate) recovery_limit: Duration,
     pub(crate) has_readers: bool,
+    pub(crate) value_bytes_max: Option<usize>,
     pub(crate) watchers: Option<(usize, Watch)>,
 }
 
@@ -42,6 +47,7 @@ pub(crate) struct Driver<M: Model, C> {
     group: String,
     /// Whether all clients start their calls at the same instants, so that most calls overlap.
     is_in_step: bool,
+    large: Option<LargeValues>,
     generator: RefCell<Box<dyn Generator<M>>>,
     recording: Rc<RefCell<Recording<M::Operation, M::Outcome>>>,
     /// The server that each call went to.
@@ -66,6 +72,7 @@ impl<M: Model, C: Connector<M>> Driver<M, C> {
         let driver = Rc::new(Self {
             generator: RefCell::new(checker.generator(test)),
             is_in_step: one_of(test, [true, false]),
+            large: settings.value_bytes_max.map(|bytes| LargeValues::draw(test, bytes)),
             checker,
             connector,
             settings,
@@ -102,8 +109,11 @@ impl<M: Model, C: Connector<M>> Driver<M, C> {
 
     /// Runs one client until the workload's time is over.
     async fn work(self: Rc<Self>, node: SimContext) -> Fallible {
-        let duration = self.settings.duration.or(node.chaos_time()).unwrap_or(DURATION);
-        let pause = self.settings.pause.unwrap_or(duration / CALLS_PER_CLIENT).max(PAUSE_MIN);
+        // A run that confirms an outage has the calls of the ordinary run, and then goes on.
+        let usual =
+            self.settings.duration.or(node.usual_chaos_time()).or(node.chaos_time()).unwrap_or(DURATION);
+        let duration = node.usual_chaos_time().and(node.chaos_time()).unwrap_or(usual);
+        let pause = self.settings.pause.unwrap_or(usual / CALLS_PER_CLIENT).max(PAUSE_MIN);
         let (servers, random) = (self.servers(&node)?, node.random());
         let mut session = Session::new(&self, &node, node.number() as u64);
         let mut server = &servers[node.number() % servers.len()];
@@ -113,10 +123,28 @@ impl<M: Model, C: Connector<M>> Driver<M, C> {
         let has_readers = self.settings.has_readers && servers.len() > 1;
         let read = (node.number()..servers.len()).step_by(self.settings.clients).filter(|_| has_readers);
         let reader = |number| node.task().spawn("reader", Rc::clone(&self).read(node.clone(), number, pause));
-        let readers: Vec<_> = read.map(reader).collect();
+        let mut helpers: Vec<_> = read.map(reader).collect();
+        if node.number() == 0 && node.judges_progress() {
+            helpers.push(node.task().spawn("writer", Rc::clone(&self).write(node.clone(), pause * 3)));
+        }
         let elapsed = || node.time().now().saturating_sub(began_at);
         while elapsed() < duration {
-            match session.call(server, || self.generator.borrow_mut().next(random)).await? {
+            let mut large = None;
+            let next = || {
+                let mut operation = self.generator.borrow_mut().next(random);
+                let value = M::new_value(&mut operation);
+                large = self.large.as_ref().filter(|large| value.is_some_and(|it| large.enlarge(&node, it)));
+                operation
+            };
+            let attempt = session.call(server, next).await?;
+            if let Some(large) = large {
+                let is_refused = matches!(attempt, Attempt::Refused);
+                large.handle_end(
+                    &node,
+                    if is_refused { Duration::ZERO } else { usual / LARGE_VALUES_PER_RUN },
+                );
+            }
+            match attempt {
                 Attempt::Done { is_write: true } => failures_in_a_row = 0,
                 // A follower may serve reads, and refuse each write.
                 Attempt::Done { is_write: false } => {}
@@ -135,9 +163,9 @@ impl<M: Model, C: Connector<M>> Driver<M, C> {
             node.sleep(if self.is_in_step { rest } else { random.random_range(Duration::ZERO..pause * 2) })
                 .await;
         }
-        for reader in readers {
-            reader.abort();
-            reader.await.unwrap_or(Ok(()))?;
+        for helper in helpers {
+            helper.abort();
+            helper.await.unwrap_or(Ok(()))?;
         }
         self.finished.set(self.finished.get() + 1);
         Ok(())
@@ -147,7 +175,7 @@ impl<M: Model, C: Connector<M>> Driver<M, C> {
     /// it. So only a reader is there while that server answers from an old state.
     async fn read(self: Rc<Self>, node: SimContext, server: usize, pause: Duration) -> Fallible {
         let mut session = Session::new(&self, &node, (self.settings.clients + 1 + server) as u64);
-        session.reports_outages = false;
+        session.is_reader = true;
         let server = &self.servers(&node)?[server];
         loop {
             node.sleep(pause).await;
@@ -157,6 +185,20 @@ impl<M: Model, C: Connector<M>> Driver<M, C> {
                 node.sleep(RETRY_PAUSE).await;
             }
         }
+    }
+
+    /// Only writes. The other clients read a key before they overwrite it, so reads that starve would stop their writes too.
+    async fn write(self: Rc<Self>, node: SimContext, pause: Duration) -> Fallible {
+        let servers = self.servers(&node)?;
+        let mut session = Session::new(&self, &node, (self.settings.clients + 1 + servers.len()) as u64);
+        for server in servers.iter().cycle() {
+            let next = || self.generator.borrow_mut().last_write(node.random());
+            while let Attempt::Done { .. } = session.call(server, next).await? {
+                node.sleep(pause).await;
+            }
+            node.sleep(RETRY_PAUSE).await;
+        }
+        Ok(())
     }
 
     /// Shows that the system has recovered, reads everything through each server, and checks the calls.
@@ -278,6 +320,7 @@ impl<M: Model, C: Connector<M>> Driver<M, C> {
 const DURATION: Duration = Duration::from_secs(10);
 /// By default, a client makes this many calls if they take no time.
 const CALLS_PER_CLIENT: u32 = 200;
+const LARGE_VALUES_PER_RUN: u32 = 32;
 /// Ends the workload of a system whose calls take no time.
 pub(crate) const PAUSE_MIN: Duration = Duration::from_micros(100);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

@@ -8,6 +8,7 @@ use samestep_provider_traits::{Providers, TimeProvider};
 use samestep_sim::SimContext;
 
 use super::Driver;
+use super::large::is_large;
 use crate::client::Fallible;
 use crate::connector::{ConnectionError, Connector, mark_write};
 use crate::generators::Model;
@@ -16,8 +17,8 @@ pub(super) struct Session<'a, M: Model, C: Connector<M>> {
     driver: &'a Driver<M, C>,
     node: &'a SimContext,
     client: u64,
-    /// A reader stays with a server that is down, which is no sign of a new outage.
-    pub(super) reports_outages: bool,
+    /// A reader stays with its server. If that is down, this is no sign of a new outage.
+    pub(super) is_reader: bool,
     connection: Option<(Rc<str>, C::Connection)>,
 }
 
@@ -33,7 +34,7 @@ pub(super) enum Attempt {
 
 impl<'a, M: Model, C: Connector<M>> Session<'a, M, C> {
     pub(super) const fn new(driver: &'a Driver<M, C>, node: &'a SimContext, client: u64) -> Self {
-        Self { driver, node, client, reports_outages: true, connection: None }
+        Self { driver, node, client, is_reader: false, connection: None }
     }
 
     /// Performs `operations` in order, until one is not done.
@@ -61,7 +62,7 @@ impl<'a, M: Model, C: Connector<M>> Session<'a, M, C> {
             Ok(attempt) => Ok(attempt),
             Err(ConnectionError::Fatal(error)) => Err(error),
             Err(ConnectionError::Broken(reason)) => {
-                if self.reports_outages {
+                if !self.is_reader {
                     self.driver.generator.borrow_mut().handle_outage();
                 }
                 self.node.providers().note_error(&format!("{server}: {reason}"));
@@ -90,6 +91,7 @@ impl<'a, M: Model, C: Connector<M>> Session<'a, M, C> {
         let attempt = match &answer {
             Answer::Done(outcome) => {
                 driver.generator.borrow_mut().handle_done(&operation, outcome);
+                self.note_success(server, &operation);
                 Attempt::Done { is_write: M::is_write(&operation, outcome) }
             }
             Answer::Refused => Attempt::Refused,
@@ -105,12 +107,23 @@ impl<'a, M: Model, C: Connector<M>> Session<'a, M, C> {
         Ok(attempt)
     }
 
+    /// Each kind of call must go on under a lasting fault, and so must the reads at each healthy server.
+    fn note_success(&self, server: &str, operation: &M::Operation) {
+        let kind = M::kind(operation).name;
+        self.node.note_success(|| match M::new_value(&mut operation.clone()) {
+            Some(value) if is_large(*value) => format!("{kind} of a large value"),
+            _ if self.is_reader => format!("{kind} at {server}"),
+            _ => kind.to_owned(),
+        });
+    }
+
     async fn with_timeout<T>(
         &self,
         failure: &str,
         future: impl Future<Output = Result<T, ConnectionError>>,
     ) -> Result<T, ConnectionError> {
-        let timeout = self.driver.settings.timeout;
+        let extra = self.driver.large.as_ref().map(|large| large.extra_time(self.node));
+        let timeout = self.driver.settings.timeout.saturating_add(extra.unwrap_or_default());
         let result = self.node.time().timeout(timeout, future).await;
         result.unwrap_or_else(|_| Err(ConnectionError::Broken(format!("{failure} within {timeout:?}"))))
     }

@@ -61,7 +61,10 @@ impl<M: Model, C: Connector<M>> Driver<M, C> {
         let servers: Vec<&str> = servers.iter().map(|server| &**server).collect();
         let report = |value| match value {
             None => seen.borrow_mut().opened_after = Some(self.recording.borrow().calls().len()),
-            Some(value) => seen.borrow_mut().values.push(value),
+            Some(value) => {
+                seen.borrow_mut().values.push(value);
+                node.note_success(|| "event of a watch".to_owned());
+            }
         };
         let mut watching = pin!(watch(&node, &servers, &report));
         let (limit, mut deadline) = (self.settings.recovery_limit / 2, None);

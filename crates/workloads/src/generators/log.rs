@@ -25,6 +25,10 @@ impl Sealed for Log {
         }
     }
 
+    fn new_value(operation: &mut LogOperation) -> Option<&mut u64> {
+        if let LogOperation::Append(record) = operation { Some(record) } else { None }
+    }
+
     fn generator(&self, test: &mut Test) -> Box<dyn Generator<Self>> {
         Box::new(Records { reads: Reads::draw(test, [0.2, 0.05, 0.5]), values: Values::default(), from: 0 })
     }

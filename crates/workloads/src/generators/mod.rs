@@ -48,6 +48,11 @@ pub trait Sealed: Checker + Sized {
     /// The value that an operation writes, for a model whose operations write at most one.
     const WRITTEN: Option<Written<Self::Operation>> = None;
 
+    /// A value that the operation writes for the first time, if it has one.
+    fn new_value(_: &mut Self::Operation) -> Option<&mut u64> {
+        None
+    }
+
     /// Draws the mix of operations for one run.
     fn generator(&self, test: &mut Test) -> Box<dyn Generator<Self>>;
 }

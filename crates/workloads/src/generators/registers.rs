@@ -30,6 +30,10 @@ impl Sealed for Registers {
         }
     }
 
+    fn new_value((_, operation): &mut Operation) -> Option<&mut u64> {
+        if let RegisterOperation::Write(new) = operation { new.as_mut() } else { None }
+    }
+
     fn generator(&self, test: &mut Test) -> Box<dyn Generator<Self>> {
         Box::new(Store {
             reads: Reads::draw(test, [0.5, 0.2, 0.8]),

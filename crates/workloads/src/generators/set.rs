@@ -25,6 +25,10 @@ impl Sealed for Set {
         }
     }
 
+    fn new_value(operation: &mut SetOperation) -> Option<&mut u64> {
+        if let SetOperation::Add(element) = operation { Some(element) } else { None }
+    }
+
     fn generator(&self, test: &mut Test) -> Box<dyn Generator<Self>> {
         Box::new(Elements {
             // A read returns the whole set, so it costs far more than an add.

@@ -30,6 +30,12 @@ impl Sealed for Transactions {
         })
     }
 
+    fn new_value(steps: &mut Vec<ListOperation>) -> Option<&mut u64> {
+        steps
+            .iter_mut()
+            .find_map(|step| if let ListOperation::Append(_, value) = step { Some(value) } else { None })
+    }
+
     fn generator(&self, test: &mut Test) -> Box<dyn Generator<Self>> {
         let reads = Reads::draw(test, [0.5, 0.3, 0.8]);
         Box::new(Lists { reads, keys: Keys::draw(test), values: Values::default(), last_written: 0 })

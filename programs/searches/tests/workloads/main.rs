@@ -2,6 +2,7 @@
 
 mod embedded;
 mod executables;
+mod large_values;
 mod memory;
 mod models;
 mod phases;

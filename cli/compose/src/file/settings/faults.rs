@@ -41,6 +41,8 @@ pub(super) fn read(context: &Context, root: &Node, node: &Node) -> Result<Faults
         with: with.into_iter().flatten().collect(),
         without,
         power_cuts: context.or_default(node.optional("power_cuts", |node| node.count(u32::MAX)))?,
+        survives: context.or_default(node.optional("survives", |node| node.count(u32::MAX)))?.unwrap_or(0)
+            as usize,
     })
 }
 

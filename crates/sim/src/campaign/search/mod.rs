@@ -1,5 +1,6 @@
 //! The order of the runs of a campaign: saved runs, seeds and branches, then crash points.
 
+pub(super) mod availability;
 pub(super) mod branches;
 mod code_sites;
 mod combinations;
@@ -257,7 +258,12 @@ impl Campaign<'_> {
                     if outcome.abandoned().is_none() {
                         self.schedule.learn(&replay, &outcome);
                     }
-                    self.fixes.ledger.add_searched(self.report.runs + 1, &replay, &outcome);
+                    let confirmed = self.report.availability.add(scenario, &replay, &outcome);
+                    let (replay, outcome) = confirmed.unwrap_or((replay, outcome));
+                    // A suspicion without a verdict says nothing about a fix.
+                    if availability::suspicion(&outcome).is_none() {
+                        self.fixes.ledger.add_searched(self.report.runs + 1, &replay, &outcome);
+                    }
                     // The other runs with that start would only repeat its failure.
                     let is_start_broken = outcome.report.is_in_setup && replay.outline().start.is_some();
                     self.schedule

@@ -3,6 +3,7 @@
 use super::code_sites::{DelayAim, total_of_turn};
 use super::outlines::Length::{self, Brief, Full, Middle};
 use super::schedule::{Corpora, Draft, Facts};
+use crate::scenario::faults::strategies::lasting::condition::Condition;
 use crate::scenario::faults::strategies::rare_step::RareStep;
 use crate::scenario::faults::strategy::Strategy;
 use crate::scenario::kind::TestKind;
@@ -93,6 +94,28 @@ pub(super) const ROWS: &[Row] = &[
         strategy: Some(Strategy::Victim),
         seeds: [3, 2],
         next: |_, facts, draft| draft.walk(facts, facts.clusters(true), std::iter::empty()),
+        ..ROW
+    },
+    // Without reported calls, nothing could show an outage.
+    Row {
+        strategy: Some(Strategy::Lasting),
+        applies: |facts| facts.seen.has_calls,
+        aimed: [13, 10],
+        seeds: [14, 8],
+        next: |_, facts, draft| {
+            let mut troubles = facts.parts.troubles.clone();
+            troubles.retain(|it| facts.seen.has_disk_changes || !it.needs_disk());
+            let walk = Condition::walk(&troubles, &facts.parts.clusters);
+            let (target, condition) = walk[draft.turn.checked_rem(walk.len())?];
+            (draft.target, draft.variant) = (target, condition.variant());
+            Some(())
+        },
+        ..ROW
+    },
+    Row {
+        strategy: Some(Strategy::OldDisk),
+        seeds: [10, 6],
+        next: |_, facts, draft| draft.aim_at(facts.parts.replicas()),
         ..ROW
     },
     Row {

@@ -147,7 +147,8 @@ impl Keeper<'_> {
         }
         let reach = reach(report, "--runs or --time").filter(|_| report.failed.is_empty());
         let mut notes = notes(report);
-        notes.extend([report.work.lengths(), report.work.note(), reach].into_iter().flatten());
+        let progress = report.availability.note().filter(|_| report.failed.is_empty());
+        notes.extend([report.work.lengths(), report.work.note(), progress, reach].into_iter().flatten());
         Findings { causes, notes, ..Findings::of(report) }
     }
 

@@ -15,6 +15,7 @@ use crate::kernel::time::SimTime;
 use crate::providers::SimTimeProvider;
 use crate::random::choice::Chance;
 use crate::scenario::faults::apply::{Fault, apply};
+use crate::scenario::faults::strategies::old_disk::roll_back;
 use crate::scenario::race::race;
 use crate::scenario::supervisor::DiskFailure;
 use crate::world::enter;
@@ -102,6 +103,13 @@ impl Operator {
                 self.with_disks(|disks| disks.prepare_loss(node))?;
                 apply(&self.cluster, Fault::Wipe(&[member])).await?;
             }
+            (DiskFailure::Old, _) => {
+                let decider = self.decider(SITE + 1);
+                let rolling = roll_back(&decider, member, self.duration / 6, self.may_partition);
+                // The server can refuse its disk while its peers are still cut off.
+                race(rolling, self.repair_when_needed(plan, true)).await;
+                return Some(());
+            }
             (_, restart) => {
                 if let Some((stop, _)) = restart {
                     self.stop(member, stop).await?;
@@ -133,7 +141,7 @@ impl Operator {
     async fn repair_when_needed(&self, plan: Plan, goes_on: bool) -> Option<()> {
         let time = SimTimeProvider::new(&self.cluster.world()?);
         // A replica that runs on an empty disk must catch up. Its old disk could hide that it does not.
-        let helps_clients = plan.failure != DiskFailure::Lost;
+        let helps_clients = !matches!(plan.failure, DiskFailure::Lost | DiskFailure::Old);
         let has_failed = || self.with_disks(|disks| disks.has_failed(plan.node));
         while !self.supervisor.is_finished() && (goes_on || has_failed()?) {
             if has_failed()? && self.supervisor.needs_repair(plan.service, helps_clients) {

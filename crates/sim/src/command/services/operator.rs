@@ -18,9 +18,10 @@ use crate::world::SimWorld;
 pub(super) struct Operator {
     pub(super) cluster: Cluster,
     pub(super) supervisor: Supervisor,
-    /// Whether the test allows crashes, and shutdowns.
+    /// Whether the test allows crashes, shutdowns and partitions.
     pub(super) may_kill: bool,
     pub(super) may_shut_down: bool,
+    pub(super) may_partition: bool,
     pub(super) began_at: Duration,
     /// How long faults act.
     pub(super) duration: Duration,
@@ -36,9 +37,17 @@ pub(super) enum Stop {
 /// Starts the tasks that the settings of `supervisor` need. Returns whether the seed has drawn a failure of a disk
 /// that acts alone.
 pub(super) fn start(world: &SimWorld, cluster: &Cluster, supervisor: &Supervisor, leeway: Leeway) -> bool {
-    let Leeway { may_kill, may_shut_down, duration } = leeway;
+    let Leeway { may_kill, may_shut_down, may_partition, duration } = leeway;
     let (cluster, supervisor) = (cluster.clone(), supervisor.clone());
-    let operator = Operator { cluster, supervisor, may_kill, may_shut_down, began_at: world.now(), duration };
+    let operator = Operator {
+        cluster,
+        supervisor,
+        may_kill,
+        may_shut_down,
+        may_partition,
+        began_at: world.now(),
+        duration,
+    };
     let plan = operator.draw_disk_failure();
     if let Some(plan) = plan {
         drop(world.spawn(None, "failure of a disk", operator.clone().fail_disk(plan)));

@@ -16,7 +16,7 @@ use crate::kernel::NodeId;
 /// parts that it writes. Clones are cheap.
 #[derive(Clone)]
 pub struct DiskImage {
-    tree: Arc<Tree>,
+    pub(in crate::disk) tree: Arc<Tree>,
     /// Shows in a replay line whether the image has changed.
     digest: u64,
     /// The losses of the run that the image is from, if that run kept its faults.

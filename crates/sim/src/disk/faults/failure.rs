@@ -7,9 +7,10 @@ use crate::disk::choice_site::ChoiceSite;
 use crate::disk::contents::Covered;
 use crate::disk::fault_budget::CorruptionMap;
 use crate::disk::tree::{InodeId, Tree};
-use crate::disk::{Disk, Disks, FileId};
+use crate::disk::{Disk, DiskImage, Disks, FileId};
 use crate::kernel::changes::FileClass;
 use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::fault_log::effects::Effect;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
 use crate::random::choice::{Chance, ChoiceFamily};
@@ -82,6 +83,21 @@ impl Disks {
         let mut copy = disk.tree.durable_copy(&disk.tree);
         copy.preloaded.clone_from(&disk.tree.preloaded);
         disk.failure = Failure::Lost(Box::new(copy));
+    }
+
+    /// Replaces the files of a node that is down with an earlier `copy`, as if they were created now. The repair brings back
+    /// the files themselves, so that a server which detects copies accepts them.
+    pub(crate) fn roll_back<E>(&mut self, kernel: &mut Kernel<E>, node: NodeId, copy: &DiskImage) {
+        let disk = &mut self.nodes[node.0 as usize];
+        disk.sync_all(kernel, &mut self.corruption, "the files are replaced with a copy");
+        let mut tree = copy.tree.durable_copy(&disk.tree);
+        let paths = tree.paths();
+        tree.preloaded =
+            disk.tree.preloaded.iter().filter(|path| paths.contains_key(*path)).cloned().collect();
+        disk.failure = Failure::Lost(Box::new(std::mem::replace(&mut disk.tree, tree)));
+        disk.reset_journal();
+        disk.free_bytes_min = 0;
+        kernel.faults.note_effect(node, Effect::OldDisk);
     }
 
     /// Flips a bit in a file that the node has written. It draws a class of files, a file, and a byte that is not zero.

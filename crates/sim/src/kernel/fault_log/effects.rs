@@ -25,6 +25,7 @@ pub enum Effect {
     FlippedBit,
     LostDisk,
     NewAddress,
+    OldDisk,
 }
 
 impl Effect {
@@ -44,7 +45,14 @@ impl Effect {
     ];
 
     pub(crate) fn all() -> impl Iterator<Item = Self> {
-        let others = [Self::FailedSync, Self::FullDisk, Self::FlippedBit, Self::LostDisk, Self::NewAddress];
+        let others = [
+            Self::FailedSync,
+            Self::FullDisk,
+            Self::FlippedBit,
+            Self::LostDisk,
+            Self::NewAddress,
+            Self::OldDisk,
+        ];
         Self::OF_PRESETS.iter().copied().chain(others)
     }
 
@@ -67,6 +75,7 @@ impl Effect {
             Self::FlippedBit => "flipped_bit",
             Self::LostDisk => "lost_disk",
             Self::NewAddress => "new_address",
+            Self::OldDisk => "old_disk",
         }
     }
 

@@ -94,7 +94,12 @@ impl Network {
     }
 
     /// Makes a reset arrive at `end` after `nanos`.
-    pub(super) fn expect_reset<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, end: EndId, nanos: u64) {
+    pub(in crate::net) fn expect_reset<E: From<NetDue>>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        end: EndId,
+        nanos: u64,
+    ) {
         self.schedule_failure(kernel, end, nanos);
         if let Some(timeouts) = self.timeouts_mut(end) {
             timeouts.is_reset_due = true;

@@ -46,6 +46,7 @@ impl State {
         self.until.set(self.until.get().max(world.now() + time));
         enter(world.shared.id, |core| {
             core.kernel.choices.stop_faults(true);
+            core.kernel.progress.duties.forget();
             core.disks.end_delays(core.kernel.now);
             core.network.end_slow_down();
             core.network.end_send_stalls(&mut core.kernel);

@@ -4,6 +4,7 @@ mod boots;
 mod ending;
 mod fault_stop;
 mod grace;
+mod refusal;
 mod signals;
 mod supervision;
 
@@ -55,6 +56,8 @@ pub(crate) struct MemberPlan {
     pub(crate) defined_at: &'static Location<'static>,
     /// Members of one kind form a group. Attrition leaves part of each group up.
     pub(crate) group: usize,
+    /// The number of dead servers of its kind that the test declares to survive.
+    pub(crate) survives: usize,
     pub(crate) on_error: OnError,
     /// Whether a panic of the member's main task counts as an error. Panics of tasks that it spawned do not.
     pub(crate) is_panic_an_error: bool,
@@ -266,6 +269,9 @@ impl Cluster {
                 self.shared.any_ended.request();
             }
             Ok(()) => {}
+            Err(error) if enter(world.shared.id, |core| core.disks.has_failed(*node)) => {
+                return self.handle_refusal(index, &with_causes(error.as_ref()));
+            }
             Err(error) => {
                 if let Some(after) = plan.restart_delay() {
                     self.restart(&world, index, after, with_causes(error.as_ref()));
@@ -474,6 +480,14 @@ impl Cluster {
 
     pub(crate) fn index_of(&self, name: &str) -> Option<usize> {
         self.shared.peers.iter().position(|peer| peer.name == name)
+    }
+
+    pub(crate) fn server_named(&self, name: &str) -> Option<usize> {
+        self.index_of(name).filter(|index| self.peer(*index).role == Role::Server)
+    }
+
+    pub(crate) fn survives(&self, index: usize) -> usize {
+        self.shared.members[index].plan.survives
     }
 
     pub(crate) fn node(&self, index: usize) -> NodeId {

@@ -36,6 +36,7 @@ pub struct Chaos {
     pub(super) without: Vec<FaultFamily>,
     pub(super) spares_first_start: bool,
     pub(super) has_process_kills: bool,
+    pub(super) has_old_disks: bool,
     pub(crate) spares_majorities: bool,
 }
 
@@ -55,6 +56,9 @@ impl Chaos {
     /// - rolling restarts of the servers of one kind
     /// - partitions, pauses and downtimes that last an eighth to three quarters of the [time of chaos](Self::for_secs)
     /// - disks that hang, and connections that stall, for up to as long, while their servers run on
+    /// - after 32 runs, one server that stays dead, deaf, mute or paused, or whose disk hangs, for the rest of that time
+    ///
+    /// Beside such a server, each kind of call that worked before must go on: see [`Node::survives`](crate::Node::survives).
     ///
     /// To reach a timeout of your system, such as that of a failover, let the chaos last three or four times as long.
     /// Clients should work for that whole time, because most runs have only a few late bursts of faults.
@@ -71,6 +75,8 @@ impl Chaos {
     /// - connections: failed attempts, random closes, stalls, partial reads and writes, partitions
     /// - writes to connections: after 32 runs, a prefix arrives, and then the connection is reset or stalls for up to 3 s
     /// - all messages: a latency of up to 200 ms, unless the test leaves out `slow-link` or `clog`
+    /// - slow worlds: after 32 runs, round trips of up to 300 ms between servers, and syncs of up to 200 ms. No kind of call
+    ///   may then starve while others go on
     /// - datagrams: loss, duplication, reordering
     /// - names: failed lookups
     /// - wall clocks: offset, drift, jumps
@@ -107,6 +113,7 @@ impl Chaos {
             without: Vec::new(),
             spares_first_start: false,
             has_process_kills: false,
+            has_old_disks: false,
             spares_majorities: false,
         }
     }
@@ -137,6 +144,15 @@ impl Chaos {
     /// `misdirected-write`, `phantom-write` and `crash-garbage`.
     pub fn with_corruption(self) -> Self {
         Self { has_corruption: true, ..self }
+    }
+
+    /// Also boots one server from an older copy of its disk, in some runs after the first 32. It needs [`Self::swarm`] or
+    /// [`Self::datacenter`], and several servers of one kind. The copied files have new creation times, as after `cp`.
+    ///
+    /// The system must lose nothing that it has confirmed, even if the server first meets only peers that lag. The server
+    /// may refuse the copy by ending with an error. It then gets its newest disk back, and boots again.
+    pub fn with_old_disks(self) -> Self {
+        Self { has_old_disks: true, ..self }
     }
 
     /// Also kills child processes of executables with SIGKILL, at their accesses to shared data. This begins after 32
@@ -251,6 +267,9 @@ impl fmt::Debug for Chaos {
         }
         if self.has_process_kills {
             fields.field("has_process_kills", &true);
+        }
+        if self.has_old_disks {
+            fields.field("has_old_disks", &true);
         }
         if self.spares_majorities {
             fields.field("spares_majorities", &true);

@@ -111,6 +111,13 @@ impl History {
     }
 }
 
+/// The kind of call that a line of a history confirms, if any.
+pub(crate) fn confirmed_kind(line: &[u8]) -> Option<String> {
+    let event: serde_json::Value = serde_json::from_slice(line).ok()?;
+    let name = event["f"].as_str().filter(|_| event["type"] == "ok" && event["process"] != "nemesis")?;
+    Some(event["part"].as_str().map_or_else(|| name.to_owned(), |part| format!("{part}/{name}")))
+}
+
 /// Each draw of a node's first block is a decision. Each later block is one, which keeps replay lines short.
 const BLOCK_DRAWS: u64 = 64;
 const VARIANTS: u64 = 256;

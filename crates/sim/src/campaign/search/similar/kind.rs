@@ -12,6 +12,7 @@ use crate::random::choice::{Tape, branch_key};
 use crate::random::setup_sites::{NEW_ENTROPY, WITHOUT_FAULTS, key};
 use crate::run::outline::Outline;
 use crate::scenario::faults::plan::Parts;
+use crate::scenario::faults::strategies::lasting::condition::Condition;
 use crate::scenario::faults::strategies::rare_step::RareStep;
 use crate::scenario::faults::strategy::{Assignment, Strategy};
 
@@ -33,9 +34,14 @@ impl Kind {
             (0..).zip(&parts.settings).map(|(index, count)| values.pick(index, *count as u64)).collect();
         settings.extend(request.tape.as_ref().and_then(|tape| tape.get_key_value(&key(WITHOUT_FAULTS))));
         let assignment = request.tape.as_ref().and_then(Assignment::on_tape).map(|it| {
-            let reads_variant =
-                matches!(it.strategy, Strategy::Victim | Strategy::RareStep | Strategy::StallCrashes);
-            Assignment { variant: if reads_variant { it.variant } else { 0 }, is_final: true, ..it }
+            let variant = match it.strategy {
+                Strategy::Victim | Strategy::RareStep | Strategy::StallCrashes => it.variant,
+                // Only a suspicion is worth a long run.
+                Strategy::Lasting => Condition::of_variant(it.variant)
+                    .map_or(0, |condition| Condition { is_long: false, ..condition }.variant()),
+                _ => 0,
+            };
+            Assignment { variant, is_final: true, ..it }
         });
         Self { assignment, has_stalls: request.has_code_sites(), length: request.outline.length, settings }
     }

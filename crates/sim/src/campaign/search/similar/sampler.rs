@@ -11,6 +11,7 @@ use super::ledger::{Entry, Ledger};
 use super::{ROUND, RUNS_MIN, Similar};
 use crate::campaign::parallel::run_in_order;
 use crate::campaign::replay_line::Replay;
+use crate::campaign::search::availability::{Confirmation, confirm};
 use crate::campaign::search::code_sites::{DelayAim, SiteCorpus};
 use crate::failure::limit::is_stop_requested;
 use crate::random::choice::{Tape, code_key, is_branched};
@@ -295,6 +296,14 @@ impl<'a> Sampler<'a> {
             run = excused.unwrap_or(run);
             sites.learn(&run.0, &run.1.report);
         }
+        let kind = match confirm(self.similar.scenario, &run.0, &run.1) {
+            Some(Confirmation::Failed(long)) => {
+                run = *long;
+                kind
+            }
+            Some(Confirmation::Undecided(_)) => None,
+            Some(Confirmation::Passed) | None => kind,
+        };
         let entry = Entry::of(self.first, &run.1);
         if let Some(kind) = kind.filter(|_| run.1.abandoned().is_none()) {
             self.ledger.add(kind.clone(), entry.clone());

@@ -88,7 +88,11 @@ impl Story {
                 [Strategy::SendResets, Strategy::SendStalls].map(Assignment::new).into()
             }
             Effect::Clock => vec![Assignment::new(Strategy::Dense)],
-            Effect::FailedSync | Effect::FullDisk | Effect::FlippedBit | Effect::LostDisk => {
+            Effect::FailedSync
+            | Effect::FullDisk
+            | Effect::FlippedBit
+            | Effect::LostDisk
+            | Effect::OldDisk => {
                 vec![Assignment::new(Strategy::DiskFailure)]
             }
             // Only their own strategies have these.
