@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 
 use samestep_compose::{Project, Selection};
+use samestep_secrets::Masked;
 use samestep_sim::command::{
     Note, NoteKind, Output, create_private, read_text, replace_file, with_temporary_file,
 };
@@ -78,7 +79,6 @@ impl Files {
         // On an unsupported host, errors of images would hide the real cause.
         samestep_guest::check_support()?;
         let project = Project::load_all(&self.selection, &self.hidden, &mut note)?;
-        variables::install_mask(project.mask());
         for warning in variables::changes(&self.variables, project.variables()) {
             note(&warning);
         }
@@ -172,12 +172,20 @@ impl Files {
         record["profiles"] = profiles.clone().into();
         record["hidden"] = texts(&self.hidden).into();
         record["variables"] = variables::record(project.variables());
+        let subject =
+            json!([record["from_failure"], record["env_files"]["from_failure"], profiles]).to_string();
         Ok(Output {
             directory,
+            subject,
             replayer: format!("samestep replay{}", self.options()),
-            files: vec![(RECORD.to_owned(), format!("{record:#}\n"))],
+            files: vec![(RECORD.to_owned(), record_text(&record))],
         })
     }
+}
+
+/// The contents of [`RECORD`]. It has paths, fingerprints of variables, and a command whose secrets are cut out.
+pub(crate) fn record_text(record: &Value) -> Masked {
+    Masked::record(format!("{record:#}\n"))
 }
 
 /// Creates a directory for failures, unless it exists. A new one is private and Git ignores it, because it has the user's data.
@@ -197,7 +205,7 @@ pub(crate) fn hide_from_failure(failure: &Path, new: &Path) {
     let new = new.display().to_string().into();
     if !hidden.contains(&new) {
         hidden.push(new);
-        let _read_only = replace_file(&path, &format!("{record:#}\n"));
+        let _read_only = replace_file(&path, &record_text(&record));
     }
 }
 

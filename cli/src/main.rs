@@ -30,7 +30,7 @@ use crate::args::{Cli, ReplayArgs};
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 fn main() -> ExitCode {
-    if let Some(code) = samestep_lane_runner::check_subcommand(subject::without_secrets) {
+    if let Some(code) = samestep_lane_runner::check_subcommand() {
         return code;
     }
     report_refused_threads();

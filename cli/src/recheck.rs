@@ -94,7 +94,14 @@ pub(crate) fn notes(results: &[SavedResult], replays_lines: bool) -> Vec<Note> {
         notes.extend(absent.iter().map(|it| NoteKind::Detail.note(result_text(it))));
     }
     sentences.extend((unconfirmed > 0 && replays_lines).then(|| LONGER_SEARCH.to_owned()));
-    notes.extend((!sentences.is_empty()).then(|| NoteKind::SavedFailure.note(sentences.join(" "))));
+    let text = sentences.join(" ");
+    // The search can still pass, because an old line must not fail CI forever.
+    if unconfirmed > 0 {
+        let failures = counted(unconfirmed, "saved failure");
+        notes.push(NoteKind::NotChecked.note(format!("the fix of {failures}. {text}")));
+    } else if !text.is_empty() {
+        notes.push(NoteKind::SavedFailure.note(text));
+    }
     notes
 }
 

@@ -22,7 +22,7 @@ pub(crate) fn print_unmasked(text: &str) {
 
 /// Masks the values of variables, and escapes the text. Each format applies this before its own escapes.
 pub(crate) fn printable(text: &str) -> String {
-    escaped(&crate::variables::mask().apply(text))
+    escaped(&samestep_secrets::mask(text))
 }
 
 /// Escapes the characters that control a terminal, or that XML forbids.

@@ -37,7 +37,10 @@ require() {
   exit 1
 }
 
-while ((SECONDS <= SAMESTEP_FAULT_SECONDS)); do
+# Clock faults move bash's SECONDS, but not the uptime.
+uptime_seconds() { local now; read -r now _ </proc/uptime; echo "${now%.*}"; }
+end=$(($(uptime_seconds) + SAMESTEP_FAULT_SECONDS))
+while (($(uptime_seconds) <= end)); do
   write_next || echo "write $count is not confirmed: $answer"
   sleep "${PAUSE:-0.25}"
 done

@@ -23,13 +23,11 @@ use std::sync::Arc;
 
 use samestep_guest::snapshots;
 use samestep_sim::Test;
-use samestep_sim::command::{Mask, Snapshots};
+use samestep_sim::command::Snapshots;
 
 #[doc(hidden)]
 pub use crate::file::Selection;
 #[doc(hidden)]
-pub use crate::output::secret_values::{add_value, masked_values};
-pub use crate::output::secrets::mask_of;
 #[doc(hidden)]
 pub use crate::output::{Counts, Tally, error_in};
 #[doc(hidden)]
@@ -113,11 +111,6 @@ impl Project {
     /// The variables that the file uses, from the environment or `.env`. An unset one is `None`.
     pub fn variables(&self) -> &BTreeMap<String, Option<String>> {
         &self.plan().variables
-    }
-
-    /// Replaces the long values of variables with their names.
-    pub fn mask(&self) -> &Mask {
-        &self.plan().mask
     }
 
     /// The mounted paths of the machine, each with a name that all checkouts share, such as `db:/app`.

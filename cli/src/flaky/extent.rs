@@ -1,5 +1,6 @@
 //! The tests that ran in the run without faults. A pass says nothing about the others.
 
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use samestep_compose::{Counts, LoneCommand, Tally};
@@ -10,21 +11,33 @@ use super::build::Program;
 /// Reads the output of one program.
 pub(super) struct Extent {
     tally: Arc<Mutex<Tally>>,
+    /// The last lines that are not blank.
+    lines: Arc<Mutex<VecDeque<String>>>,
     is_of_go: bool,
 }
 
 impl Extent {
     pub(super) fn of(program: &Program) -> Self {
-        Self { tally: Arc::default(), is_of_go: program.is_of_go() }
+        Self { tally: Arc::default(), lines: Arc::default(), is_of_go: program.is_of_go() }
     }
 
     pub(super) fn listener(&self) -> Listener {
-        let tally = Arc::clone(&self.tally);
+        let (tally, lines) = (Arc::clone(&self.tally), Arc::clone(&self.lines));
         Listener::new(move |line| {
-            if let (LoneCommand::NODE, Ok(mut tally)) = (line.node, tally.lock()) {
+            if let (LoneCommand::NODE, Ok(mut tally), Ok(mut lines)) = (line.node, tally.lock(), lines.lock())
+            {
                 tally.read_line(line.text);
+                lines.extend(Tally::visible(line.text));
+                if lines.len() > LINES_MAX {
+                    lines.pop_front();
+                }
             }
         })
+    }
+
+    /// The end of the output, indented.
+    pub(super) fn last_output(&self) -> String {
+        self.lines.lock().iter().flat_map(|it| it.iter()).flat_map(|line| ["  ", line, "\n"]).collect()
     }
 
     /// `None` if the runner is unknown.
@@ -66,4 +79,5 @@ pub(super) fn warning_of_skips(Counts { skipped, .. }: Counts) -> Option<Note> {
 }
 
 const UNKNOWN_RUNNER: &str = "whether a test ran, because the output has no summary of a known test runner";
+const LINES_MAX: usize = 40;
 const LINE_CHARS_MAX: usize = 120;

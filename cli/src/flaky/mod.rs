@@ -33,9 +33,12 @@ use extent::{Extent, warning_of_skips};
 pub(crate) use replay::{is_failure, replay};
 use setup::Setup;
 
-/// The first run has passed without running a test.
-#[derive(Debug)]
-struct NoTest;
+/// The first run has run no test.
+#[derive(Clone, Debug, Default)]
+struct NoTest {
+    /// The message of that run, if its runner has failed.
+    failure: Option<String>,
+}
 
 /// Returns the exit code.
 pub(crate) fn run(args: &FlakyArgs) -> Result<u8> {
@@ -57,6 +60,7 @@ fn search_all(args: &FlakyArgs, output: PathBuf, empty: &Report) -> Result<Repor
     let mut time_left = args.search.time;
     let mut tests = None;
     let mut notes = Vec::new();
+    let mut no_test = NoTest::default();
     for (index, program) in build.programs.iter().enumerate() {
         let time = time_left.map(|time| time / u32::try_from(build.programs.len() - index).unwrap_or(1));
         let options = SearchArgs { fail_fast: true, time, ..args.search.clone() };
@@ -66,6 +70,7 @@ fn search_all(args: &FlakyArgs, output: PathBuf, empty: &Report) -> Result<Repor
         match result {
             Err(error) if error.is::<NoTest>() => {
                 note(&format!("{}: no test ran", program.name));
+                no_test.failure = no_test.failure.or(error.downcast::<NoTest>()?.failure);
                 let text = format!("the test binary {} exited before its first test", program.name);
                 notes.extend(extent.has_ended_early().then(|| NoteKind::Warning.note(text)));
             }
@@ -85,7 +90,7 @@ fn search_all(args: &FlakyArgs, output: PathBuf, empty: &Report) -> Result<Repor
         }
     }
     let Some((_, first)) = reports.first() else {
-        return Ok(Report { reason: Some(NoTest.to_string()), tests, notes, ..empty.clone() });
+        return Ok(Report { reason: Some(no_test.to_string()), tests, notes, ..empty.clone() });
     };
     let Report { master_seed, shard, is_strict, replayer, .. } = first.clone();
     let mut sum =
@@ -127,12 +132,14 @@ fn search_one(
     let project = &setup.project(program)?;
     args.announce(project.name(), empty);
     let least = Cell::new(None);
+    let duration = Cell::new(None);
     let advice = RefCell::new(None);
     let begin = &|pace: Pace<'_>| {
         program.refuse_builders(pace.files)?;
         if let Some(refusal) = pace.failure.filter(|it| it.contains(UNSUPPORTED_SANITIZER)) {
             return Err(refusal.into());
         }
+        duration.set(pace.client_time);
         let (counts, has_failed) = (extent.counts(), pace.failure.is_some());
         // A failed test can end its runner before the summary. A retried test is among the passed ones.
         least.set(counts.map(|it| it.passed.saturating_add((has_failed && it.retried == 0).into())));
@@ -144,7 +151,12 @@ fn search_one(
         if is_empty {
             advice.borrow().iter().for_each(|advice| note(&advice.to_string()));
         }
-        if is_empty || program.only_lists() { Err(NoTest.into()) } else { Ok(()) }
+        let failure =
+            pace.failure.filter(|_| is_empty).map(|it| it.lines().next().unwrap_or_default().to_owned());
+        if failure.is_some() {
+            note(&format!("the output of the test runner ends with:\n{}", extent.last_output()));
+        }
+        if is_empty || program.only_lists() { Err(NoTest { failure }.into()) } else { Ok(()) }
     };
     let output = setup.output(program, directory.to_owned())?;
     let target = Target {
@@ -156,12 +168,8 @@ fn search_one(
         notes: Vec::new(),
     };
     let mut report = search(args, target, empty)?;
-    if let Some(count) = least.get() {
-        report
-            .causes
-            .iter()
-            .flat_map(|it| &it.directory)
-            .for_each(|it| setup::add_test_count(it.as_ref(), count));
+    for failure in report.causes.iter().flat_map(|it| &it.directory) {
+        setup::add_first_run(failure.as_ref(), least.get(), duration.get());
     }
     report.notes.extend(extent.doubt());
     report.notes.extend(advice.take().filter(|_| !report.has_failed()));
@@ -170,9 +178,15 @@ fn search_one(
 
 impl fmt::Display for NoTest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(
-            "no test ran. Check the name of the test, and that it is not skipped on the simulated machine",
-        )
+        match &self.failure {
+            Some(failure) => write!(
+                f,
+                "no test ran, and {failure}. Correct the error in the runner's output, or the name of the test"
+            ),
+            None => f.write_str(
+                "no test ran. Check the name of the test, and that it is not skipped on the simulated machine",
+            ),
+        }
     }
 }
 

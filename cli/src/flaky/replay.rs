@@ -1,9 +1,10 @@
 //! `samestep replay` of a failure that `samestep flaky` has saved. It builds the test again.
 
 use std::path::Path;
+use std::time::Duration;
 
 use samestep_compose::{Counts, LoneCommand};
-use samestep_sim::command::passes_without_faults;
+use samestep_sim::command::time_without_faults;
 
 use super::NoTest;
 use super::build::{Build, Program};
@@ -26,7 +27,7 @@ pub(crate) fn replay(mut args: ReplayArgs) -> Result<u8> {
     }
     samestep_guest::check_support()?;
     let (mut setup, id) = Setup::of_failure(args.failure.as_ref(), !args.serve_gdb)?;
-    setup.delay = *args.delay.get_or_insert(setup.delay);
+    setup.delay = args.delay.unwrap_or(setup.delay);
     let build = Build::of(&setup.subject, setup.timeout)?;
     let programs: Vec<Program> = build.fitting(&id).into_iter().cloned().collect();
     let likeliest = programs.iter().find(|it| it.former_id == id).or(programs.first());
@@ -56,8 +57,8 @@ fn judge(setup: &Setup, programs: &[Program], args: &ReplayArgs) -> Result<Verdi
             note(&format!("{SEVERAL_BINARIES}, so the replay tries each. This is {}", program.id));
         }
         let (extent, project) = (Extent::of(program), setup.project(program)?);
-        let passes = passes_without_faults(extent.listener(), &|test| project.define(test));
-        let counts = extent.counts().filter(|_| passes);
+        let duration = time_without_faults(extent.listener(), &|test| project.define(test));
+        let counts = duration.and(extent.counts());
         // A test that is now skipped, or has another name, would pass each run.
         let verdict = match counts.map(|it| (setup.comparable(it), it)) {
             Some((ran, Counts { skipped, .. })) if ran < setup.tests.max(1) => {
@@ -66,11 +67,11 @@ fn judge(setup: &Setup, programs: &[Program], args: &ReplayArgs) -> Result<Verdi
                     continue;
                 }
                 Verdict::Inconclusive(match ran {
-                    0 => NoTest.to_string(),
+                    0 => NoTest::default().to_string(),
                     _ => format!("only {ran} of the search's {} tests ran, {FEWER_TESTS}", setup.tests),
                 })
             }
-            _ => repeat(setup, program, args)?,
+            _ => repeat(setup, program, args, duration)?,
         };
         if matches!(verdict, Verdict::Passed(_) | Verdict::NotConfirmed(_)) {
             counts.inspect(|it| print(&format!("In a run without delays, {it}.")));
@@ -89,11 +90,26 @@ fn judge(setup: &Setup, programs: &[Program], args: &ReplayArgs) -> Result<Verdi
     Ok(verdicts.into_iter().max().unwrap_or_else(without_binary))
 }
 
-fn repeat(setup: &Setup, program: &Program, args: &ReplayArgs) -> Result<Verdict> {
+/// `duration` is that of the run without delays, if it passes.
+fn repeat(
+    setup: &Setup,
+    program: &Program,
+    args: &ReplayArgs,
+    duration: Option<Duration>,
+) -> Result<Verdict> {
+    let grown = duration.filter(|_| args.delay.is_none()).and_then(|it| setup.grown(it));
+    if let Some(grown) = &grown {
+        note(&format!(
+            "the test now takes longer without delays, as after a longer sleep, so the limit on delays grows from {:?} to {:?}",
+            setup.delay, grown.delay
+        ));
+    }
     let (line, directory) = saved_in(args.failure.as_ref())?;
-    let replayer = format!("samestep replay {} --delay {:?}", word(args.failure.as_ref()), setup.delay);
+    let delay = args.delay.map(|it| format!(" --delay {it:?}")).unwrap_or_default();
+    let replayer = format!("samestep replay {}{delay}", word(args.failure.as_ref()));
+    let (searcher, setup) = (setup.longer_search(), grown.as_ref().unwrap_or(setup));
     let (project, output) = (setup.project(program)?, setup.output(program, directory)?);
-    crate::replay::repeat(args, &project, &line, &output, [&replayer, &setup.longer_search()])
+    crate::replay::repeat(args, &project, &line, &output, [&replayer, &searcher], Some(setup.delay))
 }
 
 const SEVERAL_BINARIES: &str =

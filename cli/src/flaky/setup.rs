@@ -7,25 +7,29 @@ use std::time::Duration;
 
 use samestep_compose::{Counts, LoneCommand, Project};
 use samestep_guest::service::Bind;
+use samestep_secrets::Masked;
 use samestep_sim::command::{Note, NoteKind, Output, replace_file};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::build::{Build, Program};
 use crate::args::FlakyArgs;
-use crate::files::{RECORD, create_for_failures, read_json};
+use crate::files::{RECORD, create_for_failures, read_json, record_text};
 use crate::subject::machine::Machine;
 use crate::subject::{Subject, require_program};
 use crate::terminal::{note, word};
 use crate::variables::Variables;
 use crate::{Result, variables};
 
+#[derive(Clone)]
 pub(super) struct Setup {
     pub(super) subject: Subject,
     pub(super) delay: Duration,
     pub(super) timeout: Duration,
     /// The least number of tests that the search has run. 0 if that is unknown.
     pub(super) tests: u64,
+    /// The simulated time of the run without delays. `None` if that is unknown.
+    duration: Option<Duration>,
     /// Whether that number leaves out the files without a test. Release 0.1.2 counted these.
     omits_empty_files: bool,
 }
@@ -43,6 +47,8 @@ struct Record {
     tests: u64,
     #[serde(default)]
     omits_empty_files: bool,
+    #[serde(default)]
+    duration_millis: Option<u64>,
     /// See [`variables::record`].
     variables: Value,
 }
@@ -55,7 +61,14 @@ impl Setup {
             &args.share,
             results.chain([output.into(), REGRESSIONS.into()]),
         )?;
-        Ok(Self { subject, delay: args.delay, timeout: args.timeout, tests: 0, omits_empty_files: true })
+        Ok(Self {
+            subject,
+            delay: args.delay,
+            timeout: args.timeout,
+            tests: 0,
+            duration: None,
+            omits_empty_files: true,
+        })
     }
 
     /// Also returns the [id](Program::id) of the program that has failed.
@@ -77,11 +90,27 @@ impl Setup {
         let setup = Self {
             subject: Subject::of_record(&record.subject, failure)?.ok_or_else(corrupt)?,
             tests: record.tests,
+            duration: record.duration_millis.map(Duration::from_millis),
             omits_empty_files: record.omits_empty_files,
             delay: Duration::from_micros(record.delay_micros.into()),
             timeout: Duration::from_millis(record.timeout_millis.into()),
         };
         Ok((setup, record.program))
+    }
+
+    /// The settings for a test whose run without delays now takes this `duration`. A longer sleep in place of a wait makes
+    /// that run longer, and hides its race from the old limit on delays. A wait or a raised timeout does neither.
+    pub(super) fn grown(&self, duration: Duration) -> Option<Self> {
+        let growth =
+            Duration::from_millis(duration.checked_sub(self.duration?)?.as_millis().try_into().ok()?)
+                .min(GROWTH_MAX);
+        // A delay can come after the added sleep, so the timeout allows both.
+        (!self.delay.is_zero() && growth > self.delay / 100).then(|| Self {
+            delay: (self.delay + growth).min(GROWTH_MAX),
+            timeout: self.timeout + 2 * growth,
+            duration: Some(duration),
+            ..self.clone()
+        })
     }
 
     /// The number of passed tests, counted as [`Self::tests`] was.
@@ -113,7 +142,6 @@ impl Setup {
             words: program.words.clone(),
             directory: program.directory.clone(),
             environment,
-            mask: variables::mask(),
             binds,
             hard_links,
             mount_points: subject.mounts,
@@ -132,13 +160,15 @@ impl Setup {
             subject: self.subject.record(&directory)?,
             program: program.id.clone(),
             tests: self.tests,
+            duration_millis: self.duration.map(|it| it.as_millis().try_into()).transpose()?,
             omits_empty_files: self.omits_empty_files,
             delay_micros: self.delay.as_micros().try_into()?,
             timeout_millis: self.timeout.as_millis().try_into()?,
             variables: variables::record(&own_variables()),
         };
-        let text = format!("{:#}\n", json!({ "version": 1, "flaky": record }));
-        Ok(Output { directory, replayer: String::new(), files: vec![(RECORD.to_owned(), text)] })
+        let text = record_text(&json!({ "version": 1, "flaky": record }));
+        let subject = self.subject.identity("flaky")? + &program.id;
+        Ok(Output { directory, subject, replayer: String::new(), files: vec![(RECORD.to_owned(), text)] })
     }
 
     /// Each command has a file of its own, because a replay line means nothing to another test.
@@ -158,7 +188,7 @@ impl Setup {
         match &former[..] {
             _ if own.exists() || texts.is_empty() => own,
             [only] => only.clone(),
-            _ if replace_file(&own, &texts.join("\n")).is_ok() => own,
+            _ if replace_file(&own, &Masked::record(texts.join("\n"))).is_ok() => own,
             _ => path(&program.former_id),
         }
     }
@@ -187,14 +217,15 @@ impl Setup {
     }
 }
 
-/// Adds [`Setup::tests`] to the record of a failure. Without it, a replay only requires one test.
-pub(super) fn add_test_count(failure: &Path, count: u64) {
+/// Adds the facts of the run without delays to the record of a failure. Without `tests`, a replay only requires one test.
+pub(super) fn add_first_run(failure: &Path, tests: Option<u64>, duration: Option<Duration>) {
     let path = failure.join(RECORD);
     if let Ok(mut record) = read_json(&path)
-        && let Some(tests) = record.pointer_mut("/flaky/tests")
+        && let Some(own) = record.get_mut("flaky").filter(|it| it.is_object())
     {
-        *tests = count.into();
-        let _disk_may_be_full = replace_file(&path, &format!("{record:#}\n"));
+        own["tests"] = tests.unwrap_or(0).into();
+        own["duration_millis"] = duration.and_then(|it| u64::try_from(it.as_millis()).ok()).into();
+        let _disk_may_be_full = replace_file(&path, &record_text(&record));
     }
 }
 
@@ -228,6 +259,7 @@ fn is_of_terminal(name: &str) -> bool {
 }
 
 const FORMAT: u32 = 1;
+const GROWTH_MAX: Duration = Duration::from_secs(3600);
 const REGRESSIONS: &str = "sim-regressions";
 const CHANGES_MAX: usize = 3;
 const PORTS_MAX: usize = 4;

@@ -99,7 +99,7 @@ fn shard() -> impl Strategy<Value = Report> {
 /// Numbers the shards, and passes them through their JSON.
 fn merge(shards: &[Report]) -> Report {
     let input = |(number, report): (usize, &Report)| {
-        let mut report = Report::from_json(&report.to_json()).unwrap();
+        let mut report = Report::from_json(report.to_json().as_str()).unwrap();
         let shard = report.shard.as_mut().unwrap();
         shard.number = number;
         shard.count = shards.len();

@@ -6,9 +6,12 @@ mod verdict;
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use samestep_compose::{Exec, Project};
-use samestep_sim::command::{ExplainedRun, FixSearch, Output, SAVED_FILE, read_text, replay};
+use samestep_sim::command::{
+    ExplainedRun, FixSearch, Output, SAVED_FILE, read_text, replay, subject_of_failure,
+};
 
 use crate::Result;
 use crate::args::{DEFAULT_RUNS, RESULTS, ReplayArgs};
@@ -32,7 +35,7 @@ pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
     let replayer = format!("samestep replay{} {}", files.options(), word(args.failure.as_ref()));
     let searcher = format!("samestep test{}", files.options());
     let output = files.output(&project, directory)?;
-    Ok(repeat(&args, &project, &line, &output, [&replayer, &searcher])?.conclude())
+    Ok(repeat(&args, &project, &line, &output, [&replayer, &searcher], None)?.conclude())
 }
 
 /// Repeats the run of a line with the option that [looks inside it](ReplayArgs::looks_inside). Returns the exit code.
@@ -60,6 +63,7 @@ pub(crate) fn repeat(
     line: &str,
     output: &Output,
     [replayer, searcher]: [&str; 2],
+    delay_max: Option<Duration>,
 ) -> Result<Verdict> {
     let search = FixSearch {
         search_runs: DEFAULT_RUNS.get(),
@@ -93,7 +97,7 @@ pub(crate) fn repeat(
             None => Verdict::NotConfirmed("the saved failure is still there, as a known one".to_owned()),
         });
     };
-    if let Some(limit) = args.delay {
+    if let Some(limit) = delay_max {
         print(&format!("Each similar run could have delays of up to {limit:?} in all, which --delay sets."));
     }
     if run.failure.is_some() {
@@ -115,8 +119,8 @@ fn verdict_of_failure(run: &ExplainedRun, which: &str) -> Verdict {
     }
 }
 
-/// The saved lines of all failures in `directory` and in its fellow shards, if `line` is one of them. Each search clears
-/// its directory, so they are those of one search.
+/// The saved lines of the failures in `directory` and in its fellow shards that have the subject of `line`, if that is one
+/// of them. Each search replaces the failures of its subject, so they are those of one search.
 fn other_saved_failures(line: &str, directory: &Path) -> Vec<String> {
     let directory = directory.canonicalize().unwrap_or_default();
     let shards = directory
@@ -124,9 +128,10 @@ fn other_saved_failures(line: &str, directory: &Path) -> Vec<String> {
         .filter(|_| number(&directory, "shard-").is_some())
         .map(|it| numbered(it, "shard-"));
     let failures = shards.unwrap_or_else(|| vec![directory]).into_iter().flat_map(|it| numbered(&it, ""));
-    let lines: Vec<String> = failures.flat_map(|it| saved_in(&it)).map(|(line, _)| line).collect();
-    let has_line = lines.iter().any(|it| it.split(" #").next() == line.split(" #").next());
-    if has_line { lines } else { Vec::new() }
+    let all: Vec<_> =
+        failures.filter_map(|it| Some((subject_of_failure(&it), saved_in(&it).ok()?.0))).collect();
+    let own = all.iter().find(|(_, it)| it.split(" #").next() == line.split(" #").next());
+    all.iter().filter(|it| own.is_some_and(|own| own.0 == it.0)).map(|(_, line)| line.clone()).collect()
 }
 
 /// The entries of `parent` whose name is `prefix` and a number, in the order of those numbers.
@@ -149,7 +154,7 @@ fn saved_beside(missing: &Path) -> String {
         Some([first, .., last]) => {
             format!("the saved failures are {} to {}", first.display(), last.display())
         }
-        _ => "no failure is saved here. Each search removes the failures of the one before".to_owned(),
+        _ => "no failure is saved here. A search replaces the earlier failures of the same command or Compose files".to_owned(),
     }
 }
 

@@ -3,6 +3,7 @@
 use samestep_guest::service::REFUSED_CALL;
 use samestep_sim::command::{self, Doubt, Findings, NoteKind, Tally};
 
+use super::refusals::note_of_refused_changes;
 use super::{Cause, Combinations, Report, Strategy, Verdict};
 
 impl Report {
@@ -14,6 +15,8 @@ impl Report {
         {
             let refusals = findings.notes.iter_mut().filter(|note| note.key.starts_with(REFUSED_CALL));
             refusals.for_each(|note| note.kind = NoteKind::Detail);
+            let changes = note_of_refused_changes(findings.notes.iter().map(|note| &note.key));
+            findings.notes.extend(changes);
         }
 
         let Findings {

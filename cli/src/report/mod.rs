@@ -7,6 +7,7 @@ mod html;
 mod junit;
 mod markdown;
 mod plot;
+pub(crate) mod refusals;
 mod stored;
 mod text;
 
@@ -14,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use samestep_secrets::Masked;
 use samestep_sim::command::{
     self, Abandoned, Doubt, Effect, Evidence, KnownCause, Note, NoteKind, Property, PropertyStatus, TestKind,
 };
@@ -233,9 +235,9 @@ impl Report {
                 cause.directory.as_ref().and_then(|it| way_from(&parent, it.as_ref()));
         }
         let text = match path.extension().and_then(|it| it.to_str()) {
-            Some("xml") => self.junit(),
-            Some("html") => self.html(),
-            Some("md") => self.markdown(),
+            Some("xml") => Masked::markup(&self.junit()),
+            Some("html") => Masked::markup(&self.html()),
+            Some("md") => Masked::text(&self.markdown()),
             _ => self.to_json(),
         };
         Ok(command::replace_file(path, &text)?)

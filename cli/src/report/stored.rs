@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use samestep_secrets::Masked;
 use samestep_sim::command::{Note, NoteKind, TestKind};
 use serde::{Deserialize, Serialize};
 
@@ -21,13 +22,13 @@ struct Stored<R> {
 }
 
 impl Report {
-    pub(crate) fn to_json(&self) -> String {
+    pub(crate) fn to_json(&self) -> Masked {
         let stored = Stored {
             report: self,
             checks: self.evidence.checks().into_iter().collect(),
             notes: self.notes.iter().map(Note::to_string).collect(),
         };
-        crate::variables::masked_json(&stored)
+        Masked::json(&stored, &KEYS_FOR_TOOLS)
     }
 
     pub(crate) fn from_json(text: &str) -> serde_json::Result<Self> {
@@ -63,3 +64,15 @@ fn released_notes(line: &str) -> Vec<Note> {
         _ => vec![NoteKind::Detail.note(line)],
     }
 }
+
+/// A merge or a replay needs these values as they are. None has the output of a program, apart from the masked `regression`.
+const KEYS_FOR_TOOLS: [&str; 8] = [
+    "verdict",
+    "kind",
+    "master_seed",
+    "replay",
+    "regression",
+    "regressions",
+    "directory",
+    "directory_from_report",
+];

@@ -130,7 +130,7 @@ pub(crate) fn search(args: &SearchArgs, target: Target<'_>, empty: &Report) -> R
         images: project
             .images()
             .into_iter()
-            .map(|(name, (id, _))| (project.mask().apply(name), id.to_owned()))
+            .map(|(name, (id, _))| (samestep_secrets::mask(name), id.to_owned()))
             .collect(),
         ..empty.clone()
     };

@@ -5,7 +5,6 @@
 pub(crate) mod machine;
 mod template;
 
-use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fmt::Write as _;
 use std::os::unix::ffi::OsStrExt;
@@ -13,11 +12,11 @@ use std::path::{Path, PathBuf, absolute};
 use std::time::{Duration, SystemTime};
 use std::{env, fs};
 
-use samestep_compose::{add_value, mask_of};
+use samestep_secrets::{Names, certain_values, declare, mask, names_of, variables};
 use serde_json::{Value, json};
 
+use crate::Result;
 use crate::args::RESULTS;
-use crate::{Result, variables};
 use machine::mount_points;
 
 #[derive(Clone)]
@@ -53,7 +52,7 @@ impl Subject {
             fs::canonicalize(".").map_err(|error| format!("cannot open the current directory: {error}"))?;
         let results = results.chain([RESULTS.into()]);
         let hidden: Vec<PathBuf> = results.map(|it| resolved(&it)).collect::<Result<_>>()?;
-        variables::install_mask(&mask_of(&named_values(&hidden)));
+        declare(&without_results(names_of(&variables(&directory)), &hidden));
         let tomorrow =
             humantime::format_rfc3339(SystemTime::now() + Duration::from_secs(24 * 3600)).to_string();
         Ok(Self {
@@ -73,7 +72,7 @@ impl Subject {
     /// The command for a report. A shell has put the values of variables into its words, whose quotes can split a value.
     pub(crate) fn shown_command(&self) -> String {
         let words = shlex::split(&self.command).unwrap_or_default();
-        let masked: Vec<String> = words.iter().map(|word| variables::mask().apply(word)).collect();
+        let masked: Vec<String> = words.iter().map(|word| mask(word)).collect();
         if masked == words {
             return self.command.clone();
         }
@@ -95,11 +94,17 @@ impl Subject {
         }
     }
 
+    /// A text that is equal for two searches of `subcommand` with the same command. Its hash must not reveal a password.
+    pub(crate) fn identity(&self, subcommand: &str) -> Result<String> {
+        let record = &self.record(&self.directory)?["crash"];
+        Ok(json!([subcommand, record["directory"], record["command"], record["check"]]).to_string())
+    }
+
     /// The record for the failures in `output`.
     pub(crate) fn record(&self, output: &Path) -> Result<Value> {
         let texts = |paths: &[PathBuf]| paths.iter().map(|path| path.to_string_lossy()).collect::<Value>();
-        let names = named_values(&self.hidden);
-        let saved = |text: &str| template::of(text, &names, str::to_owned);
+        let names = without_results(certain_values(&variables(&self.directory)), &self.hidden);
+        let saved = |text: &str| template::of(text, &names, &self.directory, str::to_owned);
         // The quotes of the whole command can split a value.
         let words: Vec<Value> =
             shlex::split(&self.command).iter().flatten().map(|word| saved(word)).collect();
@@ -117,7 +122,7 @@ impl Subject {
                 "mounts": texts(&self.mounts),
                 "path": self.searched,
                 "date": self.date,
-                "input": template::of(&input, &names, |value| latin_1(value.as_bytes())),
+                "input": template::of(&input, &names, &self.directory, |value| latin_1(value.as_bytes())),
             },
         }))
     }
@@ -125,35 +130,31 @@ impl Subject {
     /// `None` if the record is corrupt. Fails if a variable is unset whose value the command needs.
     pub(crate) fn of_record(record: &Value, failure: &Path) -> Result<Option<Self>> {
         let mut record = record.clone();
-        let Some(saved) = record.get_mut("crash").filter(|it| it.is_object()) else { return Ok(None) };
+        let Some(directory) = directory_of(&record["crash"], failure) else { return Ok(None) };
+        let (saved, variables) = (&mut record["crash"], variables(&directory));
         if let Some(words) = saved["command"].as_array() {
-            let word = |it| Ok(template::fill(it, str::to_owned)?.map(|word| quoted(word.as_ref())));
+            let word =
+                |it| Ok(template::fill(it, &variables, str::to_owned)?.map(|word| quoted(word.as_ref())));
             let words: Option<Vec<String>> = words.iter().map(word).collect::<Result<_>>()?;
             saved["command"] = words.map(|words| words.join(" ")).into();
         }
-        saved["check"] = template::fill(&saved["check"], str::to_owned)?.into();
-        saved["input"] = template::fill(&saved["input"], |value| latin_1(value.as_bytes()))?.into();
-        Ok(Self::of_plain_record(&record, failure))
+        saved["check"] = template::fill(&saved["check"], &variables, str::to_owned)?.into();
+        saved["input"] =
+            template::fill(&saved["input"], &variables, |value| latin_1(value.as_bytes()))?.into();
+        Ok(Self::of_plain_record(&record, directory))
     }
 
-    /// The directory may have moved with the `failure`, or the failure may come from another machine.
-    fn of_plain_record(record: &Value, failure: &Path) -> Option<Self> {
+    fn of_plain_record(record: &Value, directory: PathBuf) -> Option<Self> {
         let text = |key: &str| record["crash"][key].as_str().map(str::to_owned);
         let paths = |list: &Value| {
             list.as_array()?.iter().map(|it| it.as_str().map(PathBuf::from)).collect::<Option<Vec<_>>>()
         };
         let recorded = PathBuf::from(text("directory")?);
-        let output = failure.canonicalize().ok()?.parent()?.to_owned();
-        let around = text("output")
-            .filter(|it| output.ends_with(it))
-            .and_then(|it| output.ancestors().nth(Path::new(&it).iter().count()));
-        let directory =
-            around.into_iter().chain([&recorded, Path::new(".")]).find_map(|it| it.canonicalize().ok())?;
         let moved = |path: &PathBuf| {
             path.strip_prefix(&recorded).map_or_else(|_| path.clone(), |rest| directory.join(rest))
         };
         let hidden: Vec<PathBuf> = paths(&record["hidden"])?.iter().map(moved).collect();
-        variables::install_mask(&mask_of(&named_values(&hidden)));
+        declare(&without_results(names_of(&variables(&directory)), &hidden));
         Some(Self {
             command: text("command")?,
             check: text("check"),
@@ -174,6 +175,17 @@ impl Subject {
     }
 }
 
+/// The directory of a `saved` command. It may have moved with the `failure`, or the failure may come from another machine.
+fn directory_of(saved: &Value, failure: &Path) -> Option<PathBuf> {
+    let output = failure.canonicalize().ok()?.parent()?.to_owned();
+    let around = saved["output"]
+        .as_str()
+        .filter(|it| output.ends_with(it))
+        .and_then(|it| output.ancestors().nth(Path::new(it).iter().count()));
+    let recorded = Path::new(saved["directory"].as_str()?);
+    around.into_iter().chain([recorded, Path::new(".")]).find_map(|it| it.canonicalize().ok())
+}
+
 /// Refuses a `program` that a command in `directory` would not find. `searched` is the value of `PATH`.
 pub(crate) fn require_program(program: &str, directory: &Path, searched: &str) -> Result<()> {
     let mut directories = env::split_paths(if program.contains('/') { "" } else { searched });
@@ -187,20 +199,11 @@ pub(crate) fn require_program(program: &str, directory: &Path, searched: &str) -
     } else {
         "check its name, and PATH"
     };
-    Err(format!("cannot find the program {:?}: {advice}", variables::mask().apply(program)).into())
+    Err(format!("cannot find the program {:?}: {advice}", mask(program)).into())
 }
 
-/// Masks the values of this process's variables in a text.
-pub(crate) fn without_secrets(text: &str) -> String {
-    mask_of(&named_values(&[])).apply(text)
-}
-
-/// The name of each value. The command gets all variables, so any can be a secret, except the parts of the paths of `results`.
-fn named_values(results: &[PathBuf]) -> BTreeMap<String, String> {
-    let mut names = BTreeMap::new();
-    for (name, value) in template::environment() {
-        add_value(&mut names, &name, &value);
-    }
+/// The command gets all variables, so any can be a secret, except the parts of the paths of `results`.
+fn without_results(mut names: Names, results: &[PathBuf]) -> Names {
     names.retain(|value, _| !results.iter().any(|path| path.to_string_lossy().contains(value)));
     names
 }

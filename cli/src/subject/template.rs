@@ -2,42 +2,55 @@
 //! a replay fills in its own values.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
-use std::env;
+use std::path::Path;
 
-use samestep_compose::{add_value, masked_values};
+use samestep_secrets::{Names, add_value, mask, masked_values};
 use serde_json::{Value, json};
 
-use crate::{Result, variables};
+use crate::Result;
 
 /// A text has one character for each byte of a value, or for each of its characters.
 pub(super) type Encoding = fn(&str) -> String;
 
-/// Returns `text`, or a list of its parts in which `{"variable": NAME}` replaces each secret of `names`.
-pub(super) fn of(text: &str, names: &BTreeMap<String, String>, encode: Encoding) -> Value {
-    let mask = variables::mask();
+/// Returns `text`, or a list of its parts in which `{"variable": NAME}` replaces each secret of `names`. The relative
+/// paths in `text` begin in `directory`.
+pub(super) fn of(text: &str, names: &Names, directory: &Path, encode: Encoding) -> Value {
     let mut secrets: Vec<_> = masked_values(names).map(|(value, name)| (encode(value), name)).collect();
     // A short value that is only a part of a word is no secret.
-    let masked = mask.apply(text);
-    secrets.retain(|(value, _)| text.contains(value) && (!value.is_ascii() || masked != text));
+    let masked = mask(text);
+    secrets.retain(|(value, _)| {
+        (!value.is_ascii() || masked != text)
+            && text.match_indices(value).any(|(at, _)| !is_in_path(text, at, at + value.len(), directory))
+    });
     secrets.sort_by_key(|(value, _)| Reverse(value.len()));
     if secrets.is_empty() { text.into() } else { parts(text, &secrets).into() }
 }
 
-/// The text of a result of [`of`]. `None` if `template` is none.
-pub(super) fn fill(template: &Value, encode: Encoding) -> Result<Option<String>> {
+/// The text of a result of [`of`], with the values of `variables`. `None` if `template` is none.
+pub(super) fn fill(
+    template: &Value,
+    variables: &[(String, String)],
+    encode: Encoding,
+) -> Result<Option<String>> {
     Ok(match template {
         Value::String(text) => Some(text.clone()),
-        Value::Array(parts) => parts.iter().map(|part| fill(part, encode)).collect::<Result<_>>()?,
-        _ => template["variable"].as_str().map(value_of).transpose()?.map(|value| encode(&value)),
+        Value::Array(parts) => {
+            parts.iter().map(|part| fill(part, variables, encode)).collect::<Result<_>>()?
+        }
+        _ => template["variable"]
+            .as_str()
+            .map(|name| value_of(name, variables))
+            .transpose()?
+            .map(|it| encode(&it)),
     })
 }
 
-/// The variables of this process, by name.
-pub(super) fn environment() -> BTreeMap<String, String> {
-    env::vars_os()
-        .map(|(name, value)| (name.to_string_lossy().into(), value.to_string_lossy().into()))
-        .collect()
+/// Whether the bytes from `start` to `end` are in an existing path, which a clone of the project shows anyway.
+fn is_in_path(text: &str, start: usize, end: usize, directory: &Path) -> bool {
+    let is_separator = |it: char| it.is_ascii_whitespace() || "=:;,'\"<>|&()".contains(it);
+    let first = text[..start].rfind(is_separator).map_or(0, |at| at + 1);
+    let last = text[end..].find(is_separator).map_or(text.len(), |at| end + at);
+    [text, &text[first..last]].iter().any(|path| directory.join(path).symlink_metadata().is_ok())
 }
 
 fn parts(text: &str, secrets: &[(String, &String)]) -> Vec<Value> {
@@ -47,13 +60,13 @@ fn parts(text: &str, secrets: &[(String, &String)]) -> Vec<Value> {
 }
 
 /// The value of a variable, or of a password within one.
-fn value_of(wanted: &str) -> Result<String> {
-    let found = environment().into_iter().find_map(|(name, value)| {
-        let mut names = BTreeMap::new();
-        add_value(&mut names, &name, &value);
+fn value_of(wanted: &str, variables: &[(String, String)]) -> Result<String> {
+    let found = variables.iter().find_map(|(name, value)| {
+        let mut names = Names::new();
+        add_value(&mut names, name, value);
         names.into_iter().find_map(|(value, name)| (name == wanted).then_some(value))
     });
     Ok(found.ok_or_else(|| {
-        format!("the saved command needs the value of {wanted}: set that variable as in the search")
+        format!("the saved command needs the value of {wanted}, which is a secret: set that variable as in the search")
     })?)
 }

@@ -164,7 +164,7 @@ fn a_file_is_not_blamed_for_a_failure_that_has_another_reason() {
         &project,
         "mkdir lock; echo new >data; rmdir lock",
         1,
-        "For another reason, such as a stale lock, it exits",
+        "effect: the next run overwrites the file without reading it",
     );
     // `other` is a cache that only the broken `data` keeps from being made again.
     let command = "grep -q . data; cat other || :; rm -f other; echo new >data; echo new >next; sync next; mv next other";
@@ -362,5 +362,64 @@ fn a_command_that_saves_below_home_is_told_where_to_run() {
         let advice =
             format!("run `samestep crash` in {}", home.path("config").canonicalize().unwrap().display());
         assert!(report(&project)["reason"].as_str().unwrap().ends_with(&advice), "{}", report(&project));
+    }
+}
+
+#[test]
+fn a_copy_is_known_by_its_bytes() {
+    let project = require!(project());
+    let lines: Vec<String> = (1..=600).map(|number| format!("order {number}\n")).collect();
+    project.write("data", &lines.concat());
+    project.write("job", "7\n");
+    let replace = |text: &str| format!("{text} >next; sync next; mv next data; sync .");
+    // Each command has `SYNC` where a correct one syncs its copy.
+    for command in [
+        format!("cp data copy; SYNC copy .; {}", replace("echo header")),
+        format!("cp data next; SYNC next; mv next other; SYNC .; {}", replace("echo header")),
+        format!("cat data >>log; SYNC log; {}", replace("echo header")),
+        format!("gzip -n <data >copy; SYNC copy .; {}", replace("echo header")),
+        format!("head -n 200 data >copy; SYNC copy .; {}", replace("tail -n +201 data")),
+        format!("{ATOMIC}; gzip -n <data >>log; SYNC log; rm data; sync ."),
+    ] {
+        for (sync, codes) in [("true", &[1, 3][..]), ("sync", &[0])] {
+            // The next run of a rotation must not rotate the header too.
+            project.script(
+                "save",
+                &format!("grep -qs 'order 1$' data || exit 0; {}", command.replace("SYNC", sync)),
+            );
+            let output = project.command("crash --without full_disk ./save").output().unwrap();
+            let text = String::from_utf8(output.stdout).unwrap();
+            assert!(codes.contains(&output.status.code().unwrap()), "{sync}, {command}: {text}");
+        }
+    }
+    let edit = replace("sed 's/order 7$/done/' data");
+    for command in [
+        format!("{edit}; date >stamp"),
+        format!("cp data backup; {edit}"),
+        format!("{ATOMIC}; cat job || exit 0; rm job; echo 'imported job 7' >>log"),
+    ] {
+        search(&project, &command, 0, "PASSED");
+    }
+}
+
+#[test]
+fn a_file_behind_a_stale_lock_is_judged_without_that_lock() {
+    let project = require!(project());
+    for (command, code, text) in [
+        (
+            format!("mkdir lock; echo new >data; {ATOMIC}; rmdir lock"),
+            3,
+            "overwrites without reading them: data",
+        ),
+        ("mkdir lock; line=$(cat data); echo $line+ >data; rmdir lock".to_owned(), 1, "saves other contents"),
+        // This lock is a version of a file that the command keeps.
+        (
+            "grep -q old other; echo busy >next; mv next other; echo new >data; echo old >next; mv next other".to_owned(),
+            3,
+            "no next run could judge",
+        ),
+    ] {
+        project.script("save", &command);
+        project.expect("crash --without power_cut --without full_disk ./save", code, text);
     }
 }

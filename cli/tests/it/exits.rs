@@ -101,3 +101,20 @@ fn beside_a_server(command: &str) -> String {
          x-samestep: {{clients: [c]}}"
     )
 }
+
+#[test]
+fn a_refused_connection_excuses_an_exit_only_if_its_port_opens() {
+    require!(crate::export::installed("python3"));
+    let listen = r#"python3 -S -c "import socket, time; time.sleep(9); it = socket.create_server(('', 80)); time.sleep(1e6)""#;
+    for (port, code, text) in [(80, 0, "PASSED"), (81, 1, "db:81 has never accepted its connection")] {
+        let project = require!(Project::new(&format!(
+            "services:
+  db:
+    command: {listen}
+  api: {{command: \"bash -c 'sleep 3; mkdir /once || exec sleep infinity; : </dev/tcp/db/{port}'\", restart: always}}
+  c: {{command: sleep 5}}
+x-samestep: {{clients: [c], faults: none}}"
+        )));
+        project.expect("test --runs 1 --shrink 0", code, text);
+    }
+}

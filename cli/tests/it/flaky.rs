@@ -76,6 +76,11 @@ fn a_sleep_needs_its_delay_and_a_longer_sleep_is_no_fix() {
 
     compile(&project, &SLEEPER.replace("WAIT", "usleep(600000)"));
     project.expect("replay sim-failures/1", 1, "the saved cause came back");
+    for wait in ["sleep(2)", "sleep(90)"] {
+        compile(&project, &SLEEPER.replace("WAIT", wait));
+        project.expect("replay sim-failures/1", 1, "the limit on delays grows from 1s to");
+    }
+    project.expect("replay sim-failures/1 --delay 1s", 0, "PASSED");
     compile(&project, &SLEEPER.replace("WAIT", "pthread_join(other, 0)"));
     let last_line = |options: &str, code| {
         let output = project.command(&format!("replay sim-failures/1 {options}")).output().unwrap();
@@ -111,6 +116,71 @@ fn a_child_process_the_end_of_a_wait_and_a_read_of_the_clock_can_be_late() {
     ] {
         let project = require!(project_with(&format!("int main(void) {{ {body} }}")));
         project.expect("flaky -- ./subject", 1, "this failure needs a delay of 2");
+    }
+}
+
+#[test]
+fn the_end_of_a_second_a_minute_or_a_day_between_two_of_many_reads_is_found() {
+    let source = |field: &str, before: u32, second_read: &str| {
+        format!(
+            r#"#include <stdlib.h>
+            #include <time.h>
+            struct tm now(void) {{ struct timespec it; clock_gettime(CLOCK_REALTIME, &it); return *localtime(&it.tv_sec); }}
+            int main(int count, char **arguments) {{
+                setenv("TZ", arguments[1], 1);
+                for (int read = 0; read < {before}; read++) now();
+                struct tm first = now(), second = {second_read};
+                for (int read = {before}; read < 98; read++) now();
+                return first.{field} != second.{field};
+            }}"#
+        )
+    };
+    for (field, zone, runs, text) in [
+        ("tm_sec", "UTC0", 16, "a second ends"),
+        ("tm_min", "UTC0", 16, "a minute ends"),
+        ("tm_mday", "UTC0", 16, "a day ends at 00:00:00 UTC"),
+        ("tm_mday", "IST-5:30", 24, "a day ends at 18:30:00 UTC"),
+    ] {
+        let project = require!(project_with(&source(field, 71, "now()")));
+        let output = project.expect(&format!("flaky --runs {runs} -- ./subject {zone}"), 1, text);
+        assert!(
+            output.contains("between two reads of the clock") && output.contains("subject.c:"),
+            "{output}"
+        );
+        project.expect("replay sim-failures/1", 1, "this failure has the saved cause");
+        // This change only moves the reads.
+        compile(&project, &source(field, 13, "now()"));
+        project.expect("replay sim-failures/1", 1, "the saved cause came back");
+        compile(&project, &source(field, 71, "first"));
+        project.expect("replay sim-failures/1", 0, "PASSED");
+    }
+}
+
+#[test]
+fn a_leap_of_a_probe_fails_no_test() {
+    let body =
+        "time_t start = time(0); for (int read = 0; read < 100; read++) time(0); return time(0) - start > 3;";
+    let project = require!(project_with(&format!("#include <time.h>\nint main(void) {{ {body} }}")));
+    project.expect("flaky --runs 32 -- ./subject", 0, "PASSED");
+}
+
+#[test]
+fn a_runner_that_fails_before_any_test_is_quoted() {
+    let project = require!(Project::new(""));
+    project.script("test", "echo 'Error: cannot find ./missing'; echo ' Test Files  1 failed (1)'; echo '      Tests  no tests'; exit 1");
+    project.expect("flaky -- ./test", 3, "ends with:\n  Error: cannot find ./missing");
+}
+
+#[test]
+fn a_refused_change_of_a_file_is_named_after_a_pass() {
+    let body = r#"setxattr(".", "user.a", "b", 1, 0); mkdir("new", 0700); return 0;"#;
+    let project = require!(project_with(&format!("#include <sys/xattr.h>\nint main(void) {{ {body} }}")));
+    for search in ["flaky --runs 2 -- ./subject", "crash --check 'ls .' -- ./subject", "test --runs 1"] {
+        project.expect(
+            search,
+            0,
+            "not tried: the changes of files by these calls, which the simulator refuses: setxattr",
+        );
     }
 }
 

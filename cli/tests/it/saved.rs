@@ -231,3 +231,36 @@ const LONE_CLIENT: &str =
     "services: {c: {command: /main, volumes: [./main:/main], environment: [MODE=$MODE]}}
 x-samestep: {clients: [c], duration: 1s, date: 2031-07-24, faults: none, vary: {MODE: [safe, fast]}}";
 const STALE_LOCK: &str = "mkdir /lock; sync; exec sleep infinity";
+
+#[test]
+fn a_search_replaces_only_the_failures_of_its_own_subject() {
+    let failing = "services: {c: {command: 'false'}}\nx-samestep: {clients: [c], faults: none}";
+    let project = require!(Project::new(failing));
+    project.write("other.yaml", failing);
+    project.write("data", "old");
+    project.write("late", "mkdir up & sleep 0.05; test -d up");
+    let searches = [
+        "test --runs 1 --shrink 0",
+        "test -f other.yaml --runs 1 --shrink 0",
+        "flaky --shrink 0 -- sh late",
+        "flaky --shrink 0 -- sh late again",
+        "crash -- sh -c 'echo new >data'",
+        "crash --check 'test -s data' -- sh -c 'echo new >data'",
+    ];
+    let records = || {
+        (1..=searches.len())
+            .map(|number| project.read(&format!("sim-failures/{number}/project.json")))
+            .collect::<Vec<_>>()
+    };
+    for search in searches {
+        project.expect(search, 1, "FAILED");
+    }
+    let first = records();
+    project.expect("flaky --runs 2 -- true", 0, "PASSED");
+    project.expect("crash -- ./mistyped", 2, "error");
+    for search in searches {
+        project.expect(search, 1, "removed 1 failure of the previous search");
+    }
+    assert!(!project.path("sim-failures/7").exists());
+    assert_eq!(records()[4..], first[4..]);
+}

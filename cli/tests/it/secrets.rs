@@ -62,6 +62,88 @@ fn each_command_masks_each_of_its_outputs() {
     }
 }
 
+/// Each entry point, with the arguments that make it write all its files to `out`, and its exit code.
+const ENTRY_POINTS: [(&str, i32); 7] = [
+    ("test --runs 1 --shrink 0 --output out REPORTS --report out/r.md", 1),
+    ("flaky --shrink 0 --output out REPORTS --report out/r.md -- sh late Tr0ub4dor", 1),
+    (
+        "crash --output out REPORTS --report out/r.md --check 'sh check from-9f86d081884c7d65' -- sh save Tr0ub4dor",
+        1,
+    ),
+    (
+        "check --native --iterations 2 --keep out/kept REPORTS --report out/r.txt -- sh -c 'sh fail; echo $TZ'",
+        1,
+    ),
+    ("check --native --iterations 2 --keep out/kept REPORTS -- sh fail Tr0ub4dor", 1),
+    ("check --native --iterations 2 --shard 1/2 --report out/1.json -- sh -c 'sh fail; true'", 0),
+    ("check --native --iterations 2 --shard 2/2 --report out/2.json -- sh -c 'sh fail; true'", 0),
+];
+
+/// The program prints the secret of each source in each encoding. A shell is the judge of base64.
+#[test]
+fn no_entry_point_writes_a_secret_of_any_source_to_any_file() {
+    let project = require!(project());
+    project.write(".env", "export SIGNING='from-9f86d081884c7d65'\nDSN=pg://app:dotEnv7pw@db\n");
+    project.write(".env.test", "CARD_PASSWORD=t3stOnly\n");
+    let secrets = ["Tr0ub4dor", "hunter2", "from-9f86d081884c7d65", "dotEnv7pw", "t3stOnly"];
+    let print = format!(
+        r#"for it in {}; do for user in a ab abc; do printf ' %s' $(printf %s $user:$it | base64); done; printf ' %s' $it; done"#,
+        secrets.join(" ")
+    );
+    project.write("fail", &format!("echo \"Error: no$({print})\" >&2; exit 1"));
+    let printed = std::process::Command::new("sh").args(["-c", &print]).output().unwrap().stdout;
+    let printed = String::from_utf8(printed).unwrap();
+    // The ends of base64 also depend on the neighbours of a secret.
+    let forms = printed.split_whitespace().filter(|it| !secrets.contains(it)).map(|it| &it[6..12]);
+    let forms: Vec<&str> = forms.chain(secrets).collect();
+    let merge = ("check merge out/1.json out/2.json REPORTS", 0);
+    for (arguments, code) in ENTRY_POINTS.into_iter().chain([merge]) {
+        let arguments =
+            arguments.replace("REPORTS", "--report out/r.json --report out/r.xml --report out/r.html");
+        let mut all = run(&project, &arguments, code) + &read_all(&project, "out");
+        assert!(all.contains("${SIGNING}"), "{arguments}: {all}");
+        if project.path("sim-regressions").exists() {
+            all += &read_all(&project, "sim-regressions");
+        }
+        let leak = all.lines().find(|line| forms.iter().any(|it| line.contains(it)));
+        assert_eq!(leak, None, "{arguments}");
+        if !arguments.contains("--shard") {
+            std::fs::remove_dir_all(project.path("out")).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_merge_compares_the_true_transcripts_of_its_shards() {
+    let project = require!(project());
+    for (second, code, text) in [("tulip-harbour", 0, ""), ("other-harbour", 1, "a masked value differs")] {
+        for (shard, token) in [(1, "tulip-harbour"), (2, second)] {
+            let arguments = format!(
+                "check --native --iterations 2 --shard {shard}/2 --report out/{shard}.json -- sh -c 'echo $TOKEN'"
+            );
+            assert!(project.command(&arguments).env("TOKEN", token).output().unwrap().status.success());
+        }
+        assert!(!read_all(&project, "out").contains("harbour"));
+        project.expect("check merge out/1.json out/2.json", code, text);
+    }
+}
+
+#[test]
+fn a_harmless_variable_or_a_part_of_a_path_stays_in_a_saved_command() {
+    let project = require!(project());
+    project.write("tests/unit_pull_request", "[ $1 = integration-tests ] && echo new >state");
+    let sha = "ffac537e6cbbf934b08745a378932722df287a53";
+    let mut search = project.command(&format!("crash -- sh tests/unit_pull_request integration-tests {sha}"));
+    search.envs([
+        ("GITHUB_EVENT_NAME", "pull_request"),
+        ("JOB", "integration-tests"),
+        ("CACHE_KEY", "unit"),
+        ("GITHUB_SHA", sha),
+    ]);
+    assert_eq!(search.output().unwrap().status.code(), Some(1));
+    project.expect("replay sim-failures/1", 1, "FAILED");
+}
+
 #[test]
 fn a_saved_command_gets_its_secrets_from_the_replay() {
     let project = require!(project());

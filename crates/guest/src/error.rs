@@ -95,8 +95,8 @@ pub enum RunError {
         /// The limit that the program exceeded: CPU time between two system calls.
         limit: Duration,
     },
-    /// A thread of the program panicked, and the program went on or would be restarted. See
-    /// [`Program::allow_panics`](crate::Program::allow_panics).
+    /// A thread of the program panicked, and the program went on or would be restarted. If that is intended, accept its
+    /// cause with `Test::known` of samestep-sim.
     ///
     /// Outside of a simulator, a false check such as `assert_always!` also gives this error.
     #[error("thread {thread:?} of the program panicked at {location}: {message}")]

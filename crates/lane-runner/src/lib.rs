@@ -194,12 +194,10 @@ pub fn check_main() -> ExitCode {
     code
 }
 
-/// Runs `samestep-check` if the first argument is `check`, or one with which that program starts itself. The files of
-/// its reports pass through `mask`.
+/// Runs `samestep-check` if the first argument is `check`, or one with which that program starts itself.
 #[cfg(feature = "__program")]
 #[doc(hidden)]
-pub fn check_subcommand(mask: fn(&str) -> String) -> Option<ExitCode> {
-    report::MASK.get_or_init(|| mask);
+pub fn check_subcommand() -> Option<ExitCode> {
     if let Some((request, words)) = NodeRequest::parse(std::env::args_os().skip(1)) {
         #[cfg(target_os = "linux")]
         return Some(request.answer(node::run(&request, &words)));

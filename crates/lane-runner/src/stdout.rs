@@ -7,10 +7,10 @@ pub(crate) fn print(text: &str) {
     let _ = try_print(text);
 }
 
-/// Escapes control characters except line feeds and tabs, because a terminal obeys them.
+/// Masks secrets, and escapes control characters except line feeds and tabs, because a terminal obeys them.
 pub(crate) fn escape_controls(raw: &str) -> String {
     let mut text = String::new();
-    for character in raw.chars() {
+    for character in samestep_secrets::mask(raw).chars() {
         if character.is_control() && !matches!(character, '\n' | '\t') {
             text.extend(character.escape_debug());
         } else {

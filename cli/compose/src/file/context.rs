@@ -52,7 +52,7 @@ impl Context {
     }
 
     pub(super) fn note_outside_value(&self, name: &str, value: &str) {
-        crate::add_value(&mut self.outside_values.borrow_mut(), name, value);
+        samestep_secrets::add_value(&mut self.outside_values.borrow_mut(), name, value);
     }
 
     /// Whether a variable is true, as Go reads a boolean.

@@ -98,14 +98,15 @@ fn read(context: &mut Context, selection: &Selection, choice: &[usize]) -> Resul
     let mut services = project::services(context, &root, &name)?;
     settings::upgrade::apply(context, &root, &mut services)?;
     let separator = service::separator(context);
+    // A service can mount the project, and load `.env` itself.
+    let of_process = samestep_secrets::certain_values(&samestep_secrets::variables(&directory));
     let outside_values = || {
         let mut values = context.outside_values.borrow().clone();
         for (name, value) in services.iter().flat_map(|service| &service.environment) {
-            crate::output::secret_values::add_literal(
-                &mut values,
-                name,
-                value.as_deref().unwrap_or_default(),
-            );
+            samestep_secrets::add_literal(&mut values, name, value.as_deref().unwrap_or_default());
+        }
+        for (value, name) in &of_process {
+            values.entry(value.clone()).or_insert_with(|| name.clone());
         }
         // Reports need the names of the project, its files, its services and their users.
         let spelled_out = varied.iter().chain(&pinned).flat_map(|(it, _)| &it.written);
@@ -116,7 +117,7 @@ fn read(context: &mut Context, selection: &Selection, choice: &[usize]) -> Resul
             let variables =
                 service.environment.iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
             let users = variables
-                .filter(|(name, value)| crate::output::secret_values::names_user(name, value))
+                .filter(|(name, value)| samestep_secrets::names_user(name, value))
                 .map(|(_, value)| value);
             for user in users.chain(&service.user) {
                 values.remove(user);

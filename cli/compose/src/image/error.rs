@@ -29,6 +29,11 @@ pub(super) enum Cause {
     )]
     NoManifest,
     #[error(
+        "its archive has only {found}{}: save this image under its own name, or correct `x-samestep.images`",
+        sharer.as_ref().map(|name| format!(", and is also the archive of {name}")).unwrap_or_default()
+    )]
+    OtherImage { found: String, sharer: Option<String> },
+    #[error(
         "the name does not select one image of the archive, which has [{}]; choose one, as in oci:PATH:TAG or \
          docker-archive:PATH:NAME:TAG", shorten(&names.join(", "))
     )]

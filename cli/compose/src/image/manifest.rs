@@ -20,6 +20,14 @@ pub(super) fn select(archive: &Archive, selector: &Selector) -> Result<Manifest,
     let candidates = list(archive, selector)?;
     let ambiguous =
         || Cause::Selection { names: candidates.iter().enumerate().map(Candidate::label).collect() };
+    if let Some((other, _)) =
+        selector.others.iter().find(|(_, is_shared)| *is_shared).or(selector.others.first())
+        && matching(&candidates, selector).is_empty()
+    {
+        let names = candidates.iter().enumerate().map(Candidate::label).collect::<Vec<_>>().join(", ");
+        let is_shared = selector.others.iter().any(|(_, is_shared)| *is_shared);
+        return Err(Cause::OtherImage { found: shorten(&names), sharer: is_shared.then(|| other.clone()) });
+    }
     let mut search = Search { archive, documents: 0, other_platforms: BTreeSet::new() };
     let mut selected: Option<Manifest> = None;
     for candidate in matching(&candidates, selector) {
@@ -147,13 +155,19 @@ fn matching<'a>(candidates: &'a [Candidate], selector: &Selector) -> Vec<&'a Can
     }
     let digest = wanted.split_once('@').and_then(|(_, digest)| Digest::parse(digest));
     let (repository, tag) = reference::split(wanted);
+    // An archive may have its image under any name, unless that would run one image in place of another.
+    let sharers =
+        || selector.others.iter().filter(|(_, is_shared)| *is_shared).map(|(name, _)| reference::split(name));
+    let is_other = |name: &String| {
+        selector.others.iter().any(|(other, _)| reference::split(other) == reference::split(name))
+    };
     let is_hint = selector.transport.is_none();
     let rules: [&dyn Fn(&Candidate) -> bool; 5] = [
         &|item| matches!(&item.source, Source::Oci(found) if Some(&found.digest) == digest.as_ref()),
         &|item| item.names.iter().any(|name| name == wanted),
         &|item| item.names.iter().any(|name| reference::split(name) == (repository, tag)),
-        &|item| is_hint && item.names == [tag],
-        &|_| is_hint,
+        &|item| is_hint && item.names == [tag] && sharers().all(|(_, other)| other != tag),
+        &|item| is_hint && sharers().next().is_none() && !item.names.iter().any(is_other),
     ];
     let mut matches =
         rules.iter().map(|rule| candidates.iter().filter(|item| rule(item)).collect::<Vec<_>>());

@@ -76,6 +76,8 @@ pub(crate) struct Request<'a> {
     pub(crate) name: &'a str,
     /// The archive or layout that the settings give for this name.
     pub(crate) archive: Option<&'a Path>,
+    /// All archives that the settings give, by the names of their images.
+    pub(crate) archives: &'a BTreeMap<String, PathBuf>,
     /// Relative paths of images begin here.
     pub(crate) directory: &'a Path,
     pub(crate) has_build: bool,

@@ -18,6 +18,8 @@ pub(super) struct Selector {
     pub(super) name: Option<String>,
     /// With a transport, the name must match even if there is only one image.
     pub(super) transport: Option<&'static str>,
+    /// The names of the other images that have an archive, each with whether that is this one.
+    pub(super) others: Vec<(String, bool)>,
 }
 
 impl Location {
@@ -25,11 +27,20 @@ impl Location {
     pub(super) fn of(request: &Request) -> Option<Self> {
         let locate = |path: &Path, name: Option<&str>, transport| Self {
             path: request.directory.join(path).components().collect(),
-            selector: Selector { name: name.filter(|name| !name.is_empty()).map(str::to_owned), transport },
+            selector: Selector {
+                name: name.filter(|name| !name.is_empty()).map(str::to_owned),
+                transport,
+                others: Vec::new(),
+            },
         };
         let name = request.name;
         if let Some(path) = request.archive {
-            return Some(locate(path, Some(name), None));
+            let mut location = locate(path, Some(name), None);
+            let resolved = |path: &Path| request.directory.join(path).canonicalize().ok();
+            let others = request.archives.iter().filter(|(other, _)| split(other) != split(name));
+            location.selector.others =
+                others.map(|(name, other)| (name.clone(), resolved(other) == resolved(path))).collect();
+            return Some(location);
         }
         for transport in ["oci:", "oci-archive:", "docker-archive:"] {
             if let Some(rest) = name.strip_prefix(transport) {

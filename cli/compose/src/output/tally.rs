@@ -25,6 +25,11 @@ impl Tally {
         }
     }
 
+    /// A line without the sequences that control a terminal. `None` if it is blank.
+    pub fn visible(line: &str) -> Option<String> {
+        Some(plain(line.as_bytes())).filter(|line| !line.is_empty())
+    }
+
     /// `None` if no known runner has reported.
     pub fn counts(&self) -> Option<Counts> {
         self.runners.counts()

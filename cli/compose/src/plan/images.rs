@@ -63,8 +63,14 @@ fn requests<'a>(file: &'a File, variables: &'a Variables) -> Vec<(&'a Service, R
         let is_new = |name: &&String| requests.iter().all(|(_, earlier)| earlier.name != *name);
         let Some(name) = service.image.as_ref().filter(is_new) else { continue };
         let archive = file.settings.images.get(name).map(PathBuf::as_path);
-        let request =
-            Request { name, archive, directory: &file.directory, has_build: service.has_build, variables };
+        let request = Request {
+            name,
+            archive,
+            archives: &file.settings.images,
+            directory: &file.directory,
+            has_build: service.has_build,
+            variables,
+        };
         requests.push((service, request));
     }
     requests

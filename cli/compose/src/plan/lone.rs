@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use samestep_guest::service::{Bind, Mount};
-use samestep_sim::command::{Mask, Role};
+use samestep_sim::command::Role;
 
 use super::root::Root;
 use super::scratch::Scratch;
@@ -25,8 +25,6 @@ pub struct LoneCommand {
     pub directory: PathBuf,
     /// All variables.
     pub environment: BTreeMap<String, String>,
-    /// Replaces the values that no message may show.
-    pub mask: Mask,
     /// All files.
     pub binds: BTreeMap<PathBuf, Bind>,
     /// The paths of each of those files that has several names.
@@ -89,7 +87,6 @@ impl LoneCommand {
                 ..Settings::default()
             },
             variables: BTreeMap::new(),
-            mask: self.mask,
             varied: Vec::new(),
             pinned: Vec::new(),
             changes: Vec::new(),

@@ -43,7 +43,6 @@ pub(crate) struct Plan {
     pub(crate) settings: Settings,
     /// The variables that the file uses. An unset one is `None`.
     pub(crate) variables: BTreeMap<String, Option<String>>,
-    pub(crate) mask: samestep_sim::command::Mask,
     /// See [`File::varied`] and [`File::pinned`].
     pub(crate) varied: Vec<Varied>,
     pub(crate) pinned: Vec<String>,
@@ -102,6 +101,7 @@ impl Loader<'_> {
         let upgrades: Vec<_> =
             later_files.iter().map(|it| self.containers(it, &mut scratch)).collect::<Result<_>>()?;
         let drawn_count = containers.iter().filter(|it| it.service.address.is_none()).count();
+        samestep_secrets::declare(&file.outside_values);
         let free_address = free_addresses(&file).nth(drawn_count).expect(ENOUGH_ADDRESSES);
         let mut plan = Plan {
             templates: problems.recover(templates::find(&containers)).unwrap_or_default(),
@@ -110,7 +110,6 @@ impl Loader<'_> {
             containers,
             settings: file.settings,
             variables: file.variables,
-            mask: crate::output::secrets::mask_of(&file.outside_values),
             changes: variants::changes(&file.varied, choice),
             values: variants::values(&file.varied, choice),
             varied: file.varied,

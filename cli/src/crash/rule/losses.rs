@@ -3,77 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use samestep_sim::crash::{Action, FileState, Scope, Snapshot, Walk};
+use samestep_sim::crash::{FileState, Snapshot};
 
+use super::copies::Source;
 use super::ruling::Gap;
 use super::{len_of, may_differ_by_chance};
 use crate::crash::baseline::Baseline;
-use crate::crash::calls;
 use crate::crash::next_run::NextRun;
 use crate::crash::node::{NoVerdict, Node};
 use crate::crash::scene::Scene;
-
-/// A file that the command reads, and then removes or empties. A lock or an expired log is none, because it is not read.
-pub(in crate::crash) struct Source {
-    path: PathBuf,
-    /// The index of the step that discards it.
-    pub(in crate::crash) step: usize,
-    /// The files that may have got its data, each with the contents that a log has at that step.
-    copies: Vec<(PathBuf, Option<FileState>)>,
-}
-
-/// The sources of the run without faults, if they have any copy.
-pub(in crate::crash) fn sources(baseline: &Baseline, node: &Node) -> Result<Vec<Source>, NoVerdict> {
-    let Baseline { old, new, appended, .. } = baseline;
-    let (steps, recording) = (baseline.steps(), &baseline.end.run.recording);
-    let is_gone = |path: &&PathBuf| new.get(*path).is_none_or(|it| len_of(*it) == 0);
-    let gone = old.keys().filter(|path| len_of(old[*path]) > 0).filter(is_gone);
-    let mut discarded: Vec<_> = gone.filter_map(|path| Some((calls::discard(steps, path)?, path))).collect();
-    discarded.sort_unstable();
-    if discarded.is_empty() {
-        return Ok(Vec::new());
-    }
-    let is_copy =
-        |path: &&PathBuf| len_of(new[*path]) > 0 && (!old.contains_key(*path) || appended.contains(*path));
-    let first_write = |path: &Path| {
-        calls::history(steps, path)
-            .into_iter()
-            .find(|it| matches!(it.action, Action::Write { .. }))
-            .map(|it| it.time)
-    };
-    let written: Vec<_> =
-        new.keys().filter(is_copy).filter_map(|path| Some((path, first_write(path)?))).collect();
-    if written.is_empty() {
-        return Ok(Vec::new());
-    }
-    // The first run reads these files from the machine, which leaves no footprint.
-    let repeated = next_run(baseline, node, &Arc::new(recording.before.clone()))?;
-    let (mut walk, mut sources) = (Walk::new(recording, Scope::Paths(Vec::new())), Vec::new());
-    for ((step, names), path) in discarded {
-        if !names.iter().any(|name| repeated.footprint.reads_at(name)) {
-            continue;
-        }
-        // A log that grows by less than the source only mentions it.
-        let has_room = |copy: &PathBuf| {
-            old.get(copy).is_none_or(|it| len_of(new[copy]) >= len_of(*it) + len_of(old[path]))
-        };
-        let (earlier, later): (Vec<_>, Vec<_>) = written
-            .iter()
-            .filter(|(copy, _)| has_room(copy))
-            .partition(|(_, time)| *time <= steps[step].time);
-        walk.advance(step);
-        // Without an earlier write, the data is only in memory at this step.
-        let copies = if earlier.is_empty() {
-            later.iter().map(|(copy, _)| ((*copy).clone(), None)).collect()
-        } else {
-            let logged = |copy| old.contains_key(copy).then(|| walk.file(copy));
-            earlier.iter().map(|(copy, _)| ((*copy).clone(), logged(*copy))).collect()
-        };
-        sources.push(Source { path: path.clone(), step, copies });
-    }
-    sources.retain(|source| !source.copies.is_empty());
-    Ok(sources)
-}
 
 /// A copy that is incomplete although its source is gone, and that the next run does not make whole.
 pub(in crate::crash) fn lost_copy(
@@ -87,11 +25,9 @@ pub(in crate::crash) fn lost_copy(
     let is_anywhere =
         |contents| disk.files(scene.baseline.subject().top()).into_values().any(|it| it == contents);
     for source in sources.iter().filter(|it| scene.state_of(&it.path) != old[&it.path]) {
-        for (copy, logged) in &source.copies {
-            let is_whole = |state| {
-                state == new[copy] || logged.is_some_and(|it| state == it || len_of(state) > len_of(it))
-            };
-            if is_whole(scene.state_of(copy)) || is_anywhere(new[copy]) {
+        for held in &source.copies {
+            let copy = &held.path;
+            if held.is_whole(scene) || is_anywhere(new[copy]) {
                 continue;
             }
             if is_anywhere(old[&source.path]) {
@@ -150,6 +86,10 @@ fn is_deferred(scene: &Scene<'_>, node: &Node, path: &Path) -> Result<bool, NoVe
     Ok(file == file_after(&baseline.end.disk)? || may_differ_by_chance(file, once))
 }
 
-fn next_run(baseline: &Baseline, node: &Node, disk: &Arc<Snapshot>) -> Result<Arc<NextRun>, NoVerdict> {
+pub(super) fn next_run(
+    baseline: &Baseline,
+    node: &Node,
+    disk: &Arc<Snapshot>,
+) -> Result<Arc<NextRun>, NoVerdict> {
     baseline.next_runs.on(node, &baseline.end.run, disk)
 }

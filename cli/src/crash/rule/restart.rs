@@ -9,7 +9,7 @@ use std::sync::Arc;
 use samestep_sim::crash::{FileState, Snapshot};
 
 use super::versions::gap_of_version;
-use super::{failure_of, may_differ_by_chance, victim_of};
+use super::{failure_of, may_differ_by_chance, temporary_entries, victim_of};
 use crate::crash::baseline::Baseline;
 use crate::crash::next_run::NextRun;
 use crate::crash::node::{NoVerdict, Node};
@@ -48,15 +48,12 @@ impl<'a> Restart<'a> {
 
     /// Runs the command on the state of `scene`, and compares the `checked` files after that.
     pub(in crate::crash) fn judge(&self, scene: &Scene<'_>, checked: &[&Path]) -> Result<Outcome, NoVerdict> {
-        let Baseline { old, new, .. } = self.baseline;
-        let (disk, before) = (&scene.aftermath.disk, &scene.aftermath.run.recording.before);
+        let disk = &scene.aftermath.disk;
         let mut next = self.run(disk)?;
         let mut block = None;
         if let Some(symptom) = failure_of(&next, &self.second) {
             let ending = symptom.message.clone();
-            let is_temporary =
-                |it: &PathBuf| !old.contains_key(it) && !new.contains_key(it) && !before.contains(it);
-            let left = disk.paths(self.baseline.subject().top()).filter(is_temporary).collect();
+            let left = temporary_entries(scene);
             next = self.run(&Arc::new(disk.without_entries(&left)))?;
             if failure_of(&next, &self.second).is_some() {
                 return Ok(Outcome { block: None, difference: Some(Difference::Fails(ending)) });

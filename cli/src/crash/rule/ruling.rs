@@ -23,8 +23,6 @@ pub(in crate::crash) enum Effect {
     Keeps,
     Differs,
     Overwrites,
-    /// It fails in this way, but also with the whole file.
-    IsBlocked(String),
 }
 
 /// The order of effects, from the worst.
@@ -33,6 +31,7 @@ pub(in crate::crash) enum Harm {
     Failure,
     WrongContents,
     LostContents,
+    /// That of a further state with a known cause, which has had no next run.
     Unknown,
 }
 
@@ -57,6 +56,8 @@ pub(in crate::crash) enum Gap {
     SourceGone,
     /// It lacks an update after a failed write, and the command has exited with 0.
     Dropped,
+    /// The next run fails with the whole file too, or has no verdict.
+    Blocked,
 }
 
 /// The kinds of wrong contents, which a reader tends to treat differently.
@@ -75,7 +76,6 @@ impl Effect {
             Self::Fails(_) | Self::Overreaches(_) => Harm::Failure,
             Self::Discards | Self::Keeps | Self::Differs => Harm::WrongContents,
             Self::Overwrites => Harm::LostContents,
-            Self::IsBlocked(_) => Harm::Unknown,
         }
     }
 }
@@ -89,7 +89,7 @@ impl Gap {
     /// Whether such a file may have lost its data, so that no search can pass. The file had these `old` contents.
     pub(in crate::crash) const fn forbids_pass(self, old: Option<&FileState>) -> bool {
         match self {
-            Self::Overwritten | Self::SourceGone | Self::Dropped => true,
+            Self::Overwritten | Self::SourceGone | Self::Dropped | Self::Blocked => true,
             Self::Rebuilt | Self::Varies | Self::SavedWithError => {
                 matches!(old, Some(FileState::File { len: 1.., .. }))
             }
@@ -116,6 +116,10 @@ impl Gap {
             Self::Dropped => format!(
                 "the files whose update the command drops on a full disk before it exits with 0: {files}. \
                  That is harmless for a cache, but any other command must report the error"
+            ),
+            Self::Blocked => format!(
+                "the files that a crash can destroy, and that no next run could judge, because it fails for another reason: \
+                 {files}. Use --check to test their contents"
             ),
             Self::Commits => format!(
                 "the versions of {files} between the command's transactions. Use --check to test their contents"
@@ -151,12 +155,6 @@ impl fmt::Display for Effect {
         f.write_str("the next run ")?;
         f.write_str(match self {
             Self::Fails(ending) => ending,
-            Self::IsBlocked(ending) => {
-                return write!(
-                    f,
-                    "does not repair the file. For another reason, such as a stale lock, it {ending}"
-                );
-            }
             Self::Overreaches(other) => return write!(f, "overwrites or removes {other}"),
             Self::Discards => "also discards the earlier contents of the file",
             Self::Keeps => "does not repair the file",

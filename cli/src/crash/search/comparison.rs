@@ -17,7 +17,8 @@ use crate::crash::mistake::Evidence;
 use crate::crash::node::NoVerdict;
 use crate::crash::points::Crash;
 use crate::crash::rule;
-use crate::crash::rule::losses::{Source, lost_copy};
+use crate::crash::rule::copies::Source;
+use crate::crash::rule::losses::lost_copy;
 use crate::crash::rule::ruling::{Form, Gap, Harm, Ruling};
 use crate::crash::scene::{Scene, Suspect};
 
@@ -291,7 +292,7 @@ impl Results<'_> {
 const fn runs_max(gap: Gap) -> Option<usize> {
     match gap {
         Gap::Append { is_read: false } => Some(3),
-        Gap::Append { is_read: true } | Gap::Commits | Gap::Varies => Some(32),
+        Gap::Append { is_read: true } | Gap::Commits | Gap::Varies | Gap::Blocked => Some(32),
         Gap::Rebuilt
         | Gap::Overwritten
         | Gap::SavedWithError

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use samestep_guest::service::{REFUSED_CALL, UNRECORDED};
+use samestep_secrets::Masked;
 use samestep_sim::command::NoteKind::{Detail, NotChecked, Warning};
 use samestep_sim::command::write_failure;
 use samestep_sim::crash::Failures;
@@ -19,10 +20,10 @@ use crate::crash::mistake::Mistake;
 use crate::crash::node::LINES_MAX;
 use crate::crash::points::Crash;
 use crate::crash::saved::fingerprint;
-use crate::files::{RECORD, create_for_failures};
+use crate::files::{RECORD, create_for_failures, record_text};
+use crate::report::refusals::note_of_refused_changes;
 use crate::report::{self, CrashCause, CrashSummary, Report, Verdict};
 use crate::terminal::printable;
-use crate::variables::masked_json;
 
 pub(super) struct Reporter<'a> {
     failures: Failures,
@@ -79,6 +80,7 @@ impl<'a> Reporter<'a> {
         let warnings = [&*baseline.end.run].into_iter().chain(&baseline.check).flat_map(|run| &run.warnings);
         let refusals = warnings.filter(|(key, _)| key.starts_with(REFUSED_CALL));
         report.notes.extend(refusals.map(|(_, text)| Detail.note(text.clone())));
+        report.notes.extend(note_of_refused_changes(baseline.end.run.warnings.keys()));
         report.notes.extend(gaps::notes(results));
         report.crash = Some(CrashSummary {
             command: subject.shown_command(),
@@ -145,16 +147,16 @@ fn describe(cause: &Cause) -> report::Cause {
 }
 
 /// The files of a failure's directory, by name and contents.
-fn files_of(Cause { story, .. }: &Cause, record: &Value) -> Vec<(String, String)> {
+fn files_of(Cause { story, .. }: &Cause, record: &Value) -> Vec<(String, Masked)> {
     let mut record = record.clone();
     record["crash"]["replay"] = story.crash.to_string().into();
-    record["crash"]["file"] = story.file.clone().into();
+    record["crash"]["file"] = story.file.as_deref().map(samestep_secrets::mask).into();
     let failure = json!({ "kind": story.crash.fault().name(), "message": story.headline });
     let saved = json!({ "version": 1, "replay": story.crash.to_string(), "failure": failure });
     vec![
-        ("report.txt".to_owned(), printable(&format!("{}\n{}", story.headline, story.full))),
-        ("report.json".to_owned(), masked_json(&saved)),
-        (RECORD.to_owned(), format!("{record:#}\n")),
+        ("report.txt".to_owned(), Masked::text(&printable(&format!("{}\n{}", story.headline, story.full)))),
+        ("report.json".to_owned(), Masked::json(&saved, &["replay", "kind"])),
+        (RECORD.to_owned(), record_text(&record)),
     ]
 }
 

@@ -6,12 +6,15 @@
 
 use std::time::Duration;
 
-use crate::wire::Clocks;
+use super::Kernel;
+use crate::wire::{Clocks, Conditions};
 
 #[derive(Debug)]
 pub struct Clock {
     node: Clocks,
     ahead: Duration,
+    /// The sum of the [leaps](Conditions::leap) of the wall clock.
+    leaps: Duration,
     has_skipped: bool,
     unit: Duration,
     /// Units since the start.
@@ -22,11 +25,53 @@ pub struct Clock {
     cheap_units: u64,
 }
 
+/// The effect of the [conditions](Conditions) on a read of the wall clock.
+#[derive(Clone, Copy, Debug)]
+pub enum WallRead {
+    Plain,
+    /// The run is a probe, and this is the time without its leaps.
+    Probed(Duration),
+    /// All clocks have advanced by `wait`, so that the wall clock shows `time`, which is a whole second.
+    Ticked {
+        wait: Duration,
+        time: Duration,
+    },
+}
+
+impl Kernel {
+    /// Whether each read of a clock must be a system call, so that it has a number.
+    pub fn numbers_wall_reads(&self) -> bool {
+        self.node.conditions.tick_read > 0 && self.node.wall_reads < WALL_READS_MAX
+    }
+
+    /// Counts a read of the wall clock, and lets time pass before it if the conditions say so.
+    pub fn begin_wall_read(&mut self) -> WallRead {
+        if !self.numbers_wall_reads() {
+            return WallRead::Plain;
+        }
+        self.node.wall_reads += 1;
+        let Conditions { tick_read, leap_count, leap, .. } = self.node.conditions;
+        let (number, clock) = (self.node.wall_reads, &mut self.node.clock);
+        let time = clock.now().wall.saturating_sub(clock.leaps);
+        let wait = Duration::from_secs(time.as_secs() + 1).saturating_sub(time);
+        if leap_count > 0 {
+            clock.leaps += leap * u32::from(number.checked_sub(tick_read).is_some_and(|it| it < leap_count));
+            WallRead::Probed(time)
+        } else if number == tick_read && wait <= TICK_WAIT_MAX {
+            clock.advance(wait);
+            WallRead::Ticked { wait, time: time + wait }
+        } else {
+            WallRead::Plain
+        }
+    }
+}
+
 impl Clock {
     pub(super) fn new(node: Clocks, unit: Duration) -> Self {
         Self {
             node,
             ahead: Duration::ZERO,
+            leaps: Duration::ZERO,
             has_skipped: false,
             unit,
             units: 0,
@@ -40,7 +85,7 @@ impl Clock {
     }
 
     pub fn now(&self) -> Clocks {
-        Clocks { monotonic: self.node.monotonic + self.ahead, wall: self.node.wall + self.ahead }
+        Clocks { monotonic: self.node.monotonic + self.ahead, wall: self.node.wall + self.ahead + self.leaps }
     }
 
     /// The CPU time of the process.
@@ -104,6 +149,9 @@ impl Clock {
 
 /// The timer slack of Linux. No program can rely on the length of a shorter sleep.
 pub(super) const SHORT_SLEEP: Duration = Duration::from_micros(50);
+const WALL_READS_MAX: u64 = 1 << 14;
+/// Twice the time for which the search plans a read to wait, so that a small change of the timing keeps the failure.
+const TICK_WAIT_MAX: Duration = Duration::from_millis(20);
 const CPU_UNIT_NANOS: u64 = 100;
 /// Work that takes no time without chaos.
 const BRIEF_UNITS: u64 = 100_000;

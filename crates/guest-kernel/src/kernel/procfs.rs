@@ -77,7 +77,7 @@ impl Kernel {
         let (threads, pages) = (self.threads.of_process(id).count(), RESIDENT_KIB / 4);
         let (letter, state) = match process {
             Process { is_zombie: true, .. } => ('Z', "zombie"),
-            _ if self.threads.is_stopped(id) => ('T', "stopped"),
+            _ if self.appears_stopped(id) => ('T', "stopped"),
             _ => ('R', "running"),
         };
         let joined = |texts: &[Vec<u8>]| {

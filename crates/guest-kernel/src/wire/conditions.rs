@@ -12,4 +12,10 @@ pub struct Conditions {
     pub lateness: Duration,
     /// Changes the random bytes that programs get, and nothing else.
     pub salt: u64,
+    /// The number of a read of the wall clock, from 1, or 0. If a second is about to end, that read waits for its end.
+    pub tick_read: u64,
+    /// Unless this is 0, the wall clock instead leaps before this many reads, from `tick_read` on.
+    pub leap_count: u64,
+    /// The length of each leap.
+    pub leap: Duration,
 }

@@ -116,7 +116,7 @@ pub enum HitKind {
     AfterStep(ProcessStep),
 }
 
-/// A step of an exit or an exec that other threads can see before the next step. Replay lines have these numbers.
+/// A step of an exit, an exec or a stop that other threads can see before the next step. Replay lines have these numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProcessStep {
     /// A thread has woken those that join it, and is still in `/proc`.
@@ -129,6 +129,8 @@ pub enum ProcessStep {
     ExecMemory = 3,
     /// It has closed the close-on-exec descriptors, and the command line is still empty.
     ExecDescriptors = 4,
+    /// A thread has sent a stop signal to another process, which has not stopped yet.
+    StopSignal = 5,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -145,6 +147,8 @@ pub enum SiteReport {
     Call(u32),
     /// A thread has reached the site of its clock reads this many times.
     ClockReads(u32, u64),
+    /// See [`WallRead::Probed`](crate::kernel::WallRead::Probed).
+    WallRead(Duration),
     /// A thread has reached a site that [is tested](Access::is_tested).
     Tested(u32),
     /// The operand of this site has changed during a stall.

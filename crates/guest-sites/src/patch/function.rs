@@ -81,6 +81,12 @@ impl<'a> Function<'a> {
         let is_polling = kinds[body.clone()].iter().all(Option::is_none)
             && polling::is_polling(code, &self.instructions[body.end]);
         if short_atomics.is_empty() && !is_polling {
+            if kinds[body.clone()].iter().all(Option::is_none)
+                && polling::polls_through_call(code, &self.instructions[body.end])
+            {
+                // The comparison follows the call, so no frame returns into the middle of its jump.
+                kinds[body.end - 1] = Some(Kind::CallPoll);
+            }
             return;
         }
         let places = self.run_in_each_iteration(body);

@@ -62,10 +62,8 @@ fn is_likely(binary: &Binary<'_>, function: &Range<u64>, candidate: u64) -> bool
     }
     if (instruction.is_jcc_short() || instruction.is_jmp_short()) && instruction.ip() == candidate {
         let body = decoder(instruction.near_branch_target()).into_iter();
-        return polling::is_polling(
-            &body.take_while(|next| next.ip() < candidate).collect::<Vec<_>>(),
-            &instruction,
-        );
+        let body: Vec<_> = body.take_while(|next| next.ip() < candidate).collect();
+        return polling::is_polling(&body, &instruction) || polling::polls_through_call(&body, &instruction);
     }
     kind_of(&instruction).is_some()
 }

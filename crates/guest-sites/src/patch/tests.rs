@@ -75,6 +75,16 @@ fn a_loop_over_the_results_of_a_call_does_not_poll() {
 }
 
 #[test]
+fn a_loop_that_only_tests_the_result_of_a_call_may_poll() {
+    // test al, al; mov rdi, rbx; inc rbx; inc rbp
+    let (test, argument, next, count): (&[u8], &[u8], &[u8], &[u8]) =
+        (&[0x84, 0xC0], &[0x48, 0x89, 0xDF], &[0x48, 0xFF, 0xC3], &[0x48, 0xFF, 0xC5]);
+    let kinds = |body: &[&[u8]]| looping(body).into_iter().map(|it| it.1).collect::<Vec<_>>();
+    assert_eq!(kinds(&[argument, CALL, count, test]), [Kind::CallPoll]);
+    assert_eq!([kinds(&[argument, CALL, next, test]), kinds(&[CALL, CALL, test])], [[], []]);
+}
+
+#[test]
 fn a_short_atomic_stays_only_if_its_loop_has_no_space_for_another_site() {
     let (decrement, test): (&[u8], &[u8]) = (&[0x48, 0xFF, 0xCD], &[0x84, 0xC0]);
     assert_eq!(looping(&[LOCK_INC, CALL, decrement]), [(0, Kind::Atomic, 4), (6, Kind::Poll, 5)]);

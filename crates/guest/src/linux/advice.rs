@@ -8,7 +8,7 @@ pub(crate) enum Advice {
     ShareTarget,
     ProvideFile,
     FailOnUnsupported,
-    AllowPanics,
+    AcceptCause,
     AllowRings,
 }
 
@@ -25,8 +25,8 @@ impl Advice {
             Self::AllowRings => {
                 ("call `Program::io_uring`", "give the service `security_opt: [seccomp=unconfined]`")
             }
-            Self::AllowPanics => (
-                "If the program does this on purpose, call `Program::allow_panics`",
+            Self::AcceptCause => (
+                "If that is intended, run the program in samestep-sim, and accept this cause with `Test::known`",
                 "If the service does this on purpose, add the cause to `x-samestep.known`",
             ),
         };

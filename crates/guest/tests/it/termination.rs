@@ -43,10 +43,10 @@ fn survive_a_panic_with_a_silent_hook() {
 }
 
 #[test]
-fn a_survived_panic_fails_unless_the_test_allows_it() {
+fn a_survived_panic_fails_unless_only_the_exit_counts() {
     require!(support());
     for main in [survive_a_panic, survive_a_panic_with_a_silent_hook] {
-        run(1, Program::new(main).allow_panics()).0.unwrap();
+        run(1, Program::new(main).judged_by_exit()).0.unwrap();
         let error = run(1, Program::new(main)).0.unwrap_err();
         let RunError::Panicked { thread, location, .. } = &error else { panic!("{error:?}") };
         assert!(thread == "cook" && location.contains("termination.rs:"), "{error:?}");

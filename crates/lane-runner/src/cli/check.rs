@@ -263,7 +263,9 @@ pub(crate) fn command_with_timeout(timeout: Duration) -> String {
 /// Merges the reports of all shards, with the verdicts of a whole check.
 pub(crate) fn merge(args: &MergeArgs) -> Result<CheckOutcome, Box<dyn Error>> {
     let parts = args.files.iter().map(|path| merge::read(path)).collect::<Result<Vec<_>, _>>()?;
-    let record = merge::merge(parts)?;
+    let mut record = merge::merge(parts)?;
+    // The shards of release 0.2.0 and earlier have the true transcripts.
+    record.lanes.iter_mut().for_each(|lane| lane.tally.mask());
     let setting = Setting::new(&record.parts);
     let here = std::env::current_dir()?;
     // `samestep-check` writes into a project only on request.
@@ -422,6 +424,7 @@ impl Observer for Judge<'_> {
         if let Some(inspector) = self.inspector {
             tally.inspect(|divergence| inspector.explain(divergence));
         }
+        tally.mask();
         let (lane, seed) = self.plan.lanes[lane];
         let name = lane.name().to_owned();
         let locked = self.locked(&name);

@@ -4,8 +4,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use samestep_secrets::Masked;
+
 use crate::files::lock_file::workspace_root;
-use crate::report::{Kept, LaneReport, kept_path};
+use crate::report::{Kept, LaneReport, kept_path, write_masked};
 use crate::run::environment::create_private;
 use crate::verdict::{Finding, Verdict};
 
@@ -33,9 +35,7 @@ pub(super) fn keep(dir: &Path, lane: &str, verdict: &Verdict) -> Kept {
     };
     let keep_one = |(variation, what, text): (u32, &str, &str)| {
         let path = kept_path(dir, lane, variation, what);
-        let parent = path.parent().expect("a kept file must be in a directory");
-        let written = create_private(dir).and_then(|()| fs::create_dir_all(parent));
-        match written.and_then(|()| fs::write(&path, text)) {
+        match create_private(dir).and_then(|()| write_masked(&path, &Masked::text(text))) {
             Ok(()) => Ok(path),
             Err(error) => Err(format!("{}: {error}", path.display())),
         }

@@ -5,7 +5,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use std::sync::OnceLock;
+
+use samestep_secrets::Masked;
 
 use crate::report::{Judged, html, json, junit_cases, text};
 
@@ -28,23 +29,13 @@ impl ReportFile {
     /// Writes the report, and creates its directory if necessary.
     pub(crate) fn write(&self, judged: &Judged<'_>) -> Result<(), WriteReportError> {
         let rendered = match self.format {
-            Format::Html => html::render(judged),
+            Format::Html => Masked::markup(&html::render(judged)),
             Format::Json => json::render(judged),
-            Format::Junit => junit_cases::render(judged),
-            Format::Text => text::render(judged),
+            Format::Junit => Masked::markup(&junit_cases::render(judged)),
+            Format::Text => Masked::text(&text::render(judged)),
         };
-        // A merge needs the true transcripts for their digests.
-        let is_for_merge = self.format == Format::Json && judged.record.shard.is_some();
-        let rendered = match MASK.get().filter(|_| !is_for_merge) {
-            Some(mask) => mask(&rendered),
-            None => rendered,
-        };
-        let dir = self.path.parent().unwrap_or(Path::new(""));
-        let write = || {
-            fs::create_dir_all(dir)?;
-            fs::write(&self.path, rendered)
-        };
-        write().map_err(|source| WriteReportError { path: self.path.clone(), source })
+        write_masked(&self.path, &rendered)
+            .map_err(|source| WriteReportError { path: self.path.clone(), source })
     }
 
     /// Path of the report.
@@ -69,6 +60,12 @@ impl FromStr for ReportFile {
     }
 }
 
+/// Writes a file that users may upload, and creates its directory if necessary.
+pub(crate) fn write_masked(path: &Path, text: &Masked) -> io::Result<()> {
+    fs::create_dir_all(path.parent().unwrap_or(Path::new("")))?;
+    fs::write(path, text.as_str())
+}
+
 /// The check ran, but its report could not be written.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot write the report {}", path.display())]
@@ -76,6 +73,3 @@ pub(crate) struct WriteReportError {
     path: PathBuf,
     source: io::Error,
 }
-
-/// Replaces the secrets in a report, which users upload. Only the program `samestep` knows any.
-pub(crate) static MASK: OnceLock<fn(&str) -> String> = OnceLock::new();

@@ -1,5 +1,6 @@
 //! The record with its verdicts as JSON, for programs and for `merge`.
 
+use samestep_secrets::Masked;
 use serde_json::{Value, json};
 
 use crate::report::{Judged, headline};
@@ -7,7 +8,7 @@ use crate::verdict::Verdict;
 
 /// The file. It contains the transcripts of failed lanes. The report of a shard contains all transcripts, because only
 /// `merge` can compare them with those of other shards.
-pub(crate) fn render(judged: &Judged<'_>) -> String {
+pub(crate) fn render(judged: &Judged<'_>) -> Masked {
     let mut record = judged.record.clone();
     for (lane, report) in record.lanes.iter_mut().zip(&judged.lanes) {
         if record.shard.is_none() && !matches!(report.verdict, Verdict::Failed(_)) {
@@ -38,7 +39,22 @@ pub(crate) fn render(judged: &Judged<'_>) -> String {
         "caught": summary.caught,
         "not_compared": summary.not_compared,
     });
-    let mut text = serde_json::to_string_pretty(&value).expect("a JSON value must be writable");
-    text.push('\n');
-    text
+    Masked::json(&value, &KEYS_FOR_MERGE)
 }
+
+/// A merge needs these values as they are. `text` is a transcript, which its tally has masked.
+const KEYS_FOR_MERGE: [&str; 13] = [
+    "format",
+    "name",
+    "seed",
+    "digest",
+    "text",
+    "locked",
+    "missing",
+    "skips",
+    "expectation",
+    "outcome",
+    "verdict",
+    "cause",
+    "factors",
+];

@@ -14,9 +14,7 @@ use std::time::Duration;
 
 use samestep_replay_traits::{Expectation, Seed};
 
-#[cfg(feature = "__program")]
-pub(crate) use crate::report::file::MASK;
-pub(crate) use crate::report::file::ReportFile;
+pub(crate) use crate::report::file::{ReportFile, write_masked};
 pub(crate) use crate::report::text::{headline, kept_path, layout_note};
 
 use crate::plan::factor::Override;

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::files::lock::Entry;
 use crate::verdict::compare::{Difference, first_difference};
 use crate::verdict::diagnosis::Diagnosis;
+use crate::verdict::secrets::{Unmasked, tell_apart};
 use crate::verdict::simulation::Simulation;
 
 /// The result of one run.
@@ -87,6 +88,9 @@ struct Written {
     #[serde(with = "crate::as_text")]
     digest: Digest,
     text: String,
+    /// Set if `text` is no longer the true transcript.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    masked: Option<Unmasked>,
 }
 
 /// Runs with equal transcripts.
@@ -175,8 +179,9 @@ impl Tally {
         self.diagnosis = self.diagnosis.take().or(other.diagnosis);
         self.simulation =
             self.simulation.take().into_iter().chain(other.simulation).reduce(Simulation::merge);
-        for Written { variation, text, .. } in other.texts {
-            if let End::Failed(failure) = self.handle_transcript(variation, text) {
+        for written in other.texts {
+            let variation = written.variation;
+            if let End::Failed(failure) = self.keep(written) {
                 self.insert(Run { variation, time_ns: 0, end: End::Failed(failure), command_failure: None });
             }
         }
@@ -193,11 +198,16 @@ impl Tally {
         self.runs.insert(at, run);
     }
 
-    /// Keeps the text if it is among the first different ones by variation. Runs may come in any order.
     fn handle_transcript(&mut self, variation: u32, text: String) -> End {
-        let digest = Entry::of(Seed::new(0), &text).digest;
+        self.keep(Written { variation, digest: Entry::of(Seed::new(0), &text).digest, text, masked: None })
+    }
+
+    /// Keeps the text if it is among the first different ones by variation. Runs may come in any order.
+    fn keep(&mut self, written: Written) -> End {
+        let Written { variation, digest, .. } = written;
         if let Some(known) = self.texts.iter_mut().find(|known| known.digest == digest) {
-            if known.text != text {
+            // Two machines can mask different values.
+            if known.text != written.text && known.masked.is_none() && written.masked.is_none() {
                 let what = format!(
                     "wrote a different transcript with the same digest as iteration {}",
                     known.variation
@@ -206,7 +216,7 @@ impl Tally {
             }
             known.variation = known.variation.min(variation);
         } else {
-            self.texts.push(Written { variation, digest, text });
+            self.texts.push(written);
         }
         self.texts.sort_by_key(|known| known.variation);
         self.texts.truncate(TEXTS_MAX);
@@ -270,7 +280,7 @@ impl Tally {
     pub(crate) fn is_sound(&self) -> bool {
         let is_written = |text: &Written| {
             let end = End::Wrote { digest: text.digest };
-            Entry::of(Seed::new(0), &text.text).digest == text.digest
+            Entry::of(Seed::new(0), &text.text).digest == text.masked.map_or(text.digest, |it| it.digest)
                 && self.runs.iter().find(|run| run.end == end).map(|run| run.variation)
                     == Some(text.variation)
         };
@@ -325,7 +335,7 @@ impl Tally {
             }
             (Expectation::Differ, transcript_count) => Verdict::Caught { transcript_count },
             (Expectation::Same, 1) if self.simulated_cause().is_none() => {
-                judge_agreed(&self.groups()[0], seed, locked)
+                judge_agreed(&self.groups()[0], self.texts[0].entry(seed), locked)
             }
             (Expectation::Same, _) => Verdict::Failed(Finding::Diverged(Box::new(self.divergence()))),
         }
@@ -339,7 +349,7 @@ impl Tally {
                 *run_counts.entry(digest).or_default() += 1;
             }
         }
-        let group = |Written { variation, digest, text }: &Written| {
+        let group = |Written { variation, digest, text, .. }: &Written| {
             let run_count = run_counts.get(digest).copied().unwrap_or_default();
             Group { variation: *variation, run_count, text: text.clone() }
         };
@@ -366,7 +376,8 @@ impl Tally {
         } else {
             let mut groups = self.groups().into_iter();
             let pair = groups.next().zip(groups.next());
-            let (first, second) = pair.expect("the first two different transcripts must be kept");
+            let (mut first, mut second) = pair.expect("the first two different transcripts must be kept");
+            tell_apart([&mut first.text, &mut second.text]);
             let rest_count = self.run_count() - first.run_count - second.run_count;
             (first, second, rest_count)
         };
@@ -387,16 +398,15 @@ impl Tally {
     }
 }
 
-fn judge_agreed(group: &Group, seed: Seed, locked: Locked) -> Verdict {
+fn judge_agreed(group: &Group, found: Entry, locked: Locked) -> Verdict {
     if group.text.is_empty() {
         return Verdict::Failed(Finding::Empty);
     }
-    let found = Entry::to_lock(seed, &group.text);
     let compared = match locked {
         Locked::Blessing => LockCheck::Blessed,
         Locked::Optional => LockCheck::Unlocked,
         Locked::Absent => return Verdict::Failed(Finding::NotLocked { found }),
-        Locked::Entry(entry) if entry.seed != seed => LockCheck::OtherSeed { locked: entry.seed },
+        Locked::Entry(entry) if entry.seed != found.seed => LockCheck::OtherSeed { locked: entry.seed },
         Locked::Entry(entry) if entry == found => LockCheck::Equal,
         Locked::Entry(locked) => {
             let group = Box::new(group.clone());
@@ -513,6 +523,7 @@ const TEXTS_MAX: usize = 8;
 
 pub(crate) mod compare;
 pub(crate) mod diagnosis;
+mod secrets;
 pub(crate) mod simulation;
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,7 @@
 mod buggify;
 mod checks;
 mod contracts;
-mod current;
+pub(crate) mod current;
 mod external;
 mod features;
 mod forward;

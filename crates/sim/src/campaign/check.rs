@@ -4,7 +4,6 @@ use crate::campaign::SHRINK_TIME_MAX;
 use crate::campaign::policy::{Announcement, SearchPolicy};
 use crate::campaign::replay_line::saved::other_path;
 use std::fmt::Write as _;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -342,6 +341,7 @@ impl Check {
     }
 
     fn environment(&self) -> Environment {
+        samestep_secrets::refresh();
         if self.reads_environment { Environment::read() } else { Environment::default() }
     }
 
@@ -587,9 +587,7 @@ pub(crate) fn passed_replay_text(replay: &Replay, outcome: &Outcome) -> String {
 
 /// Writes the timeline to a file. Returns a line that says whether this worked.
 fn write_timeline(path: &Path, timeline: &Timeline) -> String {
-    let is_json = path.extension().is_some_and(|extension| extension == "json");
-    let text = if is_json { timeline.to_perfetto() } else { timeline.to_html() };
-    match fs::write(path, text) {
+    match timeline.write(path) {
         Ok(()) => format!("timeline: {}", path.display()),
         Err(error) => format!("cannot write the timeline to {}: {error}", path.display()),
     }

@@ -190,7 +190,8 @@ impl Environment {
         } else {
             FailureDirectory::for_search
         };
-        self.failures_path(test).map(open)
+        // Each test has a directory of its own.
+        self.failures_path(test).map(|path| open(path, ""))
     }
 
     /// The single run that is selected, if any.

@@ -106,6 +106,8 @@ pub(crate) struct CampaignPlan {
 pub(crate) struct CampaignReport {
     pub(crate) kind: TestKind,
     pub(crate) runs: usize,
+    /// Number of those that a failure has ended, known or not.
+    pub(crate) runs_ended_early: usize,
     /// Number of those that repeat saved failures.
     pub(crate) saved_runs: usize,
     /// All runs, if the plan asks for them.

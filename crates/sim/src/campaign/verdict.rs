@@ -51,11 +51,7 @@ impl fmt::Display for KnownCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.message.as_ref().and_then(|message| message.lines().next()) {
             Some(headline) => write!(f, "known: {} x {}", self.runs, escaped(headline)),
-            None => write!(
-                f,
-                "known: no run had {:?}. If it is fixed, remove it from `x-samestep.known`",
-                self.text
-            ),
+            None => write!(f, "known: no run had {:?}. If it is fixed, remove that entry", self.text),
         }
     }
 }
@@ -68,6 +64,7 @@ impl CampaignReport {
         }
         let runs_with = |effect| self.tally.faults.values().filter_map(|it| it.get(&effect)).max().copied();
         (self.whole_evidence().and_then(|evidence| evidence.doubt()))
+            .or_else(|| (self.runs > 0 && self.runs_ended_early == self.runs).then_some(Doubt::CutShort))
             .or_else(|| self.work.starvation().map(|_| Doubt::Starved))
             .or_else(|| Doubt::of_requested_faults(runs_with))
             .or_else(|| self.work.lacks_faults().then_some(Doubt::NoFault))

@@ -5,7 +5,7 @@ pub(crate) mod diagnostics;
 pub(crate) mod divergence;
 pub(crate) mod known;
 pub(crate) mod limit;
-pub(crate) mod mask;
+mod mask;
 pub(crate) mod note;
 pub(crate) mod panic_hook;
 pub(crate) mod rank;

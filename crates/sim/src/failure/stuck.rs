@@ -78,7 +78,8 @@ impl Activity {
         let seed = self.seed;
         format!(
             "seed {seed}: {who} has computed for {seconds} s without an await that waits; no other task can run, \
-             so yield there, or end the loop if each of its awaits is ready at once"
+             so yield there, or end the loop if each of its awaits is ready at once. In a program of samestep-guest, \
+             call `std::hint::spin_loop` in a loop that waits for another thread"
         )
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod fault_arrivals;
 pub(crate) mod fault_log;
 pub(crate) mod node;
 pub(crate) mod progress;
+pub(crate) mod refusals;
 pub(crate) mod setters;
 pub(crate) mod task_waker;
 pub(crate) mod test_event;
@@ -58,6 +59,7 @@ pub(crate) struct Kernel<E> {
     pub(crate) coverage: Coverage,
     pub(crate) triggers: Triggers,
     pub(crate) progress: Progress,
+    pub(crate) refusals: refusals::Refusals,
     pub(crate) spared: Spared,
     /// Tasks of simulated worlds to wake.
     pub(crate) woken: Vec<TaskRef>,
@@ -106,6 +108,7 @@ impl<E> Kernel<E> {
             coverage: Coverage::default(),
             triggers: Triggers::default(),
             progress: Progress::default(),
+            refusals: refusals::Refusals::default(),
             spared: Spared::default(),
             woken: Vec::new(),
             to_wake: Vec::new(),

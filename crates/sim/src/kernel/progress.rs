@@ -97,8 +97,6 @@ struct Server {
     confirmed_at: Option<SimTime>,
     /// Number of attempts of other members to connect to it.
     connects: u64,
-    /// The last time at which another node refused its connection, or had no address.
-    missed_peer_at: Option<SimTime>,
     /// Number of messages to and from servers of its kind.
     peer_messages: u64,
 }
@@ -257,17 +255,9 @@ impl Progress {
         }
     }
 
-    /// Handles an attempt of `from` to connect to another node on which nothing listens.
-    pub(crate) fn miss_peer(&mut self, from: NodeId, now: SimTime) {
-        if let Some(server) = server_mut(&mut self.members, from) {
-            server.missed_peer_at = Some(now);
-        }
-    }
-
-    /// Whether the server on `node` has just found that another one is not up.
-    pub(crate) fn has_missed_peer(&self, node: NodeId, now: SimTime) -> bool {
-        let Some(Member::Server(server)) = self.members.get(node.0 as usize) else { return false };
-        server.missed_peer_at.is_some_and(|at| elapsed(at, now) <= MISSED_PEER_TIME)
+    /// Whether the server on `node` has answered a client, or marked progress.
+    pub(crate) fn has_served(&self, node: NodeId) -> bool {
+        matches!(self.members.get(node.0 as usize), Some(Member::Server(it)) if it.confirmed_at.is_some())
     }
 
     pub(crate) fn connected(&mut self, node: NodeId) {
@@ -414,8 +404,6 @@ fn elapsed(since: SimTime, now: SimTime) -> Duration {
 
 /// Without other signs, a server that stays up for this time has completed its first start.
 const FIRST_START_MAX: Duration = Duration::from_secs(1);
-/// The time in which a server that gives up on a peer exits.
-const MISSED_PEER_TIME: Duration = Duration::from_secs(2);
 /// A client is rare if another one has had this many times as many answers.
 const RARE_ONE_IN: u64 = 4;
 /// Maximum number of names of marks, in a run and in a search.

@@ -48,7 +48,15 @@ impl NetworkProvider for SimNetworkProvider {
         async move {
             boot_id.world.spend_budget().await;
             Delay::new(boot_id).await;
-            let bound = with_network(boot_id, |network, _, node| network.listen(node, address))?;
+            let bound = with_network(boot_id, |network, kernel, node| {
+                let bound = network.listen(node, address);
+                if let Ok((_, address)) = bound
+                    && !address.ip().is_loopback()
+                {
+                    kernel.refusals.handle_listen(node, address.port(), kernel.now);
+                }
+                bound
+            })?;
             let (id, address) = bound?;
             Ok(SimTcpListener { world: boot_id.world, id, address })
         }

@@ -7,7 +7,7 @@ use samestep_provider_traits::simulator::Conditions;
 use serde::{Deserialize, Serialize};
 
 use super::choice::{ChoiceFamily, Choices, Tape};
-use super::setup_sites::{FRACTION, LATE_TIMERS, RANDOM_SALT, key};
+use super::setup_sites::{FRACTION, LATE_TIMERS, LEAP, LEAP_COUNT, RANDOM_SALT, TICK_READ, TIME_OF_DAY, key};
 use super::stream::{Stream, scale};
 
 /// A condition whose change alone has ended a failure. Saved lines have these names.
@@ -19,6 +19,7 @@ pub(crate) enum Need {
     Fraction,
     Random,
     ExactTimers,
+    Tick,
 }
 
 impl Need {
@@ -30,6 +31,7 @@ impl Need {
             Self::Fraction => "the fraction of the second at which the test starts",
             Self::Random => "random numbers, such as a hash seed",
             Self::ExactTimers => "timers that end on time, and not a millisecond or two late",
+            Self::Tick => "the end of a second, a minute or a day between two reads of the clock",
         }
     }
 }
@@ -63,12 +65,29 @@ impl Fractions {
 pub(crate) fn given(choices: &mut Choices) -> Conditions {
     let [fraction, lateness, salt] = OF_START.map(|site| choices.given(ChoiceFamily::Setup, site));
     let [fraction, lateness] = [fraction % SECOND, lateness.min(SECOND)].map(Duration::from_micros);
-    Conditions { fraction, lateness, salt }
+    let [seconds, tick_read, leap_count, leap] =
+        OF_TICKS.map(|site| choices.given_if_present(ChoiceFamily::Setup, site));
+    let [time_of_day, leap] = [seconds % DAY_SECONDS, leap.min(2 * DAY_SECONDS)].map(Duration::from_secs);
+    Conditions { fraction, lateness, salt, time_of_day, tick_read, leap_count, leap }
+}
+
+/// Whether a second ends before a certain read of the clock.
+pub(crate) fn has_tick(tape: Option<&Tape>) -> bool {
+    tape.is_some_and(|tape| tape.contains_key(&key(TICK_READ)))
+}
+
+/// Whether the wall clock leaps. No machine does that, so the result of such a run is no verdict.
+pub(crate) fn is_probe(tape: Option<&Tape>) -> bool {
+    tape.is_some_and(|tape| tape.contains_key(&key(LEAP_COUNT)))
 }
 
 /// The entries that hold from the start of the command, and so also in a shared start.
 pub(crate) fn of_start(tape: Option<&Tape>) -> Tape {
-    OF_START.into_iter().filter_map(|site| Some((key(site), *tape?.get(&key(site))?))).collect()
+    OF_START
+        .into_iter()
+        .chain(OF_TICKS)
+        .filter_map(|site| Some((key(site), *tape?.get(&key(site))?)))
+        .collect()
 }
 
 /// In microseconds.
@@ -84,7 +103,9 @@ pub(crate) fn later(tape: &Tape, micros: u64) -> Tape {
 /// In microseconds. Linux has a timer slack of 50, and a busy or virtual machine adds the rest.
 pub(crate) const USUAL_LATENESS: [u64; 2] = [1_000, 2_000];
 pub(crate) const GOLDEN_STEP: u64 = 618_034;
-const SECOND: u64 = 1_000_000;
+pub(crate) const DAY_SECONDS: u64 = 86_400;
+const OF_TICKS: [u32; 4] = [TIME_OF_DAY, TICK_READ, LEAP_COUNT, LEAP];
+pub(crate) const SECOND: u64 = 1_000_000;
 const OF_START: [u32; 3] = [FRACTION, LATE_TIMERS, RANDOM_SALT];
 
 #[cfg(test)]

@@ -1,10 +1,14 @@
 //! The directories with the files of a test's failures.
 //!
-//! Each failure's directory has a manifest that lists the files written to it. Only these files are ever removed.
+//! Each failure's directory has a manifest that lists the files written to it. Only these files are ever removed, and only
+//! by a search of the same *subject*: the same command, or the same Compose files. The manifest begins with a hash of that.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
+
+use samestep_secrets::Masked;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::report::counted;
 use crate::report::replace::{create_private, replace_file};
@@ -14,6 +18,8 @@ use crate::report::words::file_name;
 #[derive(Debug)]
 pub(crate) struct FailureDirectory {
     path: PathBuf,
+    /// The first line of each manifest. `None` if no other subject uses the directory.
+    subject: Option<String>,
     /// Precedes the number in the names of subdirectories.
     prefix: &'static str,
     /// Each process that will write there has a shared lock on the directory.
@@ -23,9 +29,9 @@ pub(crate) struct FailureDirectory {
 }
 
 impl FailureDirectory {
-    /// For the failures of a search. Removes the earlier failures of the test, unless another search still runs.
-    pub(crate) fn for_search(path: PathBuf) -> Self {
-        let directory = Self { lock: File::open(&path).ok(), path, prefix: "", removed: 0 };
+    /// For the failures of a search. Removes the earlier failures of `subject`, unless another search still runs.
+    pub(crate) fn for_search(path: PathBuf, subject: &str) -> Self {
+        let directory = Self { lock: File::open(&path).ok(), ..Self::new(path, subject, "") };
         let is_in_use = directory
             .lock
             .as_ref()
@@ -36,15 +42,23 @@ impl FailureDirectory {
     }
 
     /// For the failure of a single run. Removes that of the previous single run, and keeps those of the search.
-    pub(crate) fn for_single_run(path: PathBuf) -> Self {
-        Self { path, prefix: "replay-", lock: None, removed: 0 }.cleared()
+    pub(crate) fn for_single_run(path: PathBuf, subject: &str) -> Self {
+        Self::new(path, subject, "replay-").cleared()
+    }
+
+    fn new(path: PathBuf, subject: &str, prefix: &'static str) -> Self {
+        let subject = (!subject.is_empty()).then(|| format!("{SUBJECT}{:016x}", xxh3_64(subject.as_bytes())));
+        Self { path, subject, prefix, lock: None, removed: 0 }
     }
 
     /// Errors are ignored: a directory that remains only makes the next failure get a higher number.
     fn cleared(mut self) -> Self {
         for entry in fs::read_dir(&self.path).into_iter().flatten().flatten() {
             let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
-            if is_directory && entry.file_name().to_string_lossy().starts_with(self.prefix) {
+            if is_directory
+                && entry.file_name().to_string_lossy().starts_with(self.prefix)
+                && subject_of_failure(&entry.path()) == self.subject
+            {
                 let was_removed = remove_failure(&entry.path()).is_ok();
                 let is_of_search = entry.file_name().to_string_lossy().parse::<u64>().is_ok();
                 self.removed += usize::from(was_removed && is_of_search);
@@ -61,7 +75,7 @@ impl FailureDirectory {
     }
 
     /// Writes the files of one failure, given by name and contents. Returns a line that says whether this worked.
-    pub(crate) fn write(&self, files: &[(String, String)]) -> String {
+    pub(crate) fn write(&self, files: &[(String, Masked)]) -> String {
         match self.try_write(files) {
             Ok(path) => format!("  files:          {}\n", path.display()),
             Err(error) => {
@@ -71,7 +85,7 @@ impl FailureDirectory {
     }
 
     /// Returns the directory of the failure.
-    pub(crate) fn try_write(&self, files: &[(String, String)]) -> io::Result<PathBuf> {
+    pub(crate) fn try_write(&self, files: &[(String, Masked)]) -> io::Result<PathBuf> {
         let path = self.create_next()?;
         write_failure(&path, files).map(|()| path)
     }
@@ -84,20 +98,30 @@ impl FailureDirectory {
             let path = self.path.join(format!("{}{number}", self.prefix));
             match fs::create_dir(&path) {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => number += 1,
-                result => return result.map(|()| path),
+                result => {
+                    result?;
+                    let head = self.subject.as_ref().map(|it| format!("{it}\n")).unwrap_or_default();
+                    return fs::write(path.join(MANIFEST), head).map(|()| path);
+                }
             }
         }
     }
 }
 
 /// Adds files to the directory of a failure, or replaces them. They are given by name and contents.
-pub fn write_failure(directory: &Path, files: &[(String, String)]) -> io::Result<()> {
+pub fn write_failure(directory: &Path, files: &[(String, Masked)]) -> io::Result<()> {
     let mut manifest = File::options().append(true).create(true).open(directory.join(MANIFEST))?;
     for (name, contents) in files {
         writeln!(manifest, "{name}")?;
         replace_file(&directory.join(name), contents)?;
     }
     Ok(())
+}
+
+/// A text that is equal for the failures of one subject. `None` for those of a Rust test, or of release 0.2.0 and earlier.
+pub fn subject_of_failure(directory: &Path) -> Option<String> {
+    let manifest = fs::read_to_string(directory.join(MANIFEST)).ok()?;
+    manifest.lines().next().filter(|line| line.starts_with(SUBJECT)).map(str::to_owned)
 }
 
 /// Removes the files in the manifest, and then the directory if it is empty. Keeps a directory that the user renamed.
@@ -132,6 +156,8 @@ pub(crate) fn directory_name(package: Option<&str>, executable: &Path, test: Opt
 }
 
 const MANIFEST: &str = ".written-files";
+/// No file name has a slash.
+const SUBJECT: &str = "subject/";
 
 #[cfg(test)]
 mod tests {
@@ -144,8 +170,8 @@ mod tests {
     fn a_search_removes_only_the_files_that_an_earlier_one_wrote() {
         let root = tempfile::tempdir().unwrap();
         let path = |name: &str| root.path().join(name);
-        let files = [("report.txt".to_owned(), "text".to_owned())];
-        let search = FailureDirectory::for_search(path(""));
+        let files = [("report.txt".to_owned(), super::Masked::text("text"))];
+        let search = FailureDirectory::for_search(path(""), "own");
         for _ in 0..3 {
             search.write(&files);
         }
@@ -153,14 +179,19 @@ mod tests {
         fs::rename(path("3"), path("kept")).unwrap();
         fs::create_dir(path("7")).unwrap();
         fs::write(path("7/report.txt"), "mine").unwrap();
-        FailureDirectory::for_single_run(path("")).write(&files);
+        FailureDirectory::for_single_run(path(""), "own").write(&files);
         assert!(path("2/report.txt").exists() && path("replay-1/report.txt").exists());
         if cfg!(target_os = "linux") {
-            drop(FailureDirectory::for_search(path("")));
+            drop(FailureDirectory::for_search(path(""), "own"));
             assert!(path("2/report.txt").exists(), "the first search still runs");
         }
         drop(search);
-        let search = FailureDirectory::for_search(path(""));
+        drop([
+            FailureDirectory::for_search(path(""), "other"),
+            FailureDirectory::for_single_run(path(""), ""),
+        ]);
+        assert!(path("2/report.txt").exists() && path("replay-1/report.txt").exists());
+        let search = FailureDirectory::for_search(path(""), "own");
         let exists = |name| path(name).exists();
         assert_eq!(["1/notes.txt", "7/report.txt", "kept/report.txt"].map(exists), [true; 3]);
         assert_eq!(["1/report.txt", "2", "replay-1"].map(exists), [false; 3]);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use samestep_secrets::{Masked, mask};
 use serde_json::{Map, Value, json};
 
 use crate::failure::Failure;
@@ -67,7 +68,7 @@ impl<'a> Explanation<'a> {
             text.push_str(&output.last_text(node_name(&self.outcome.nodes, Some(*node))));
         }
         text.push_str(&self.failures_text());
-        self.masked(&(text + &last_steps(self.outcome, &self.timeline, again)))
+        mask(&(text + &last_steps(self.outcome, &self.timeline, again)))
     }
 
     /// The faults and the failure. Minor faults and other decisions are shown only if few are left, or if the run has no other fault.
@@ -81,10 +82,10 @@ impl<'a> Explanation<'a> {
         }
         let major: Vec<Entry> = story.iter().filter(|entry| !entry.is_minor()).cloned().collect();
         if major.iter().all(Entry::is_exit) || self.outcome.report.tape.len() <= FEW_DECISIONS {
-            return self.masked(&story_text(story)) + &self.decisions_text() + &self.failures_text();
+            return mask(&story_text(story)) + &self.decisions_text() + &self.failures_text();
         }
         let minor = if major.len() < story.len() { "  minor faults: see the report\n" } else { "" };
-        self.masked(&story_text(&major)) + minor + &self.failures_text()
+        mask(&story_text(&major)) + minor + &self.failures_text()
     }
 
     /// The output of a test runner explains its failure better than one line can.
@@ -98,16 +99,7 @@ impl<'a> Explanation<'a> {
         let failure = self.failures.first().map(ToString::to_string).unwrap_or_default();
         let excerpter = self.outcome.report.diagnostics.excerpter;
         text.extend(self.outputs.values().map(|output| output.end_text(&failure, excerpter)));
-        self.masked(&text) + &self.failures_text()
-    }
-
-    fn masked(&self, text: &str) -> String {
-        self.outcome.report.diagnostics.mask.apply(text)
-    }
-
-    fn with_masked_text(&self, mut entry: Value) -> Value {
-        entry["text"] = self.masked(entry["text"].as_str().unwrap_or_default()).into();
-        entry
+        mask(&text) + &self.failures_text()
     }
 
     fn decisions_text(&self) -> String {
@@ -126,7 +118,7 @@ impl<'a> Explanation<'a> {
             let _ = writeln!(text, "  failure{}:", if self.ends_early { "" } else { &time });
         }
         for failure in self.failures.iter().take(FAILURES_SHOWN_MAX) {
-            let lines: Vec<String> = failure.to_string().lines().map(printable).collect();
+            let lines: Vec<String> = mask(&failure.to_string()).lines().map(printable).collect();
             let _ = writeln!(text, "    {}", lines.join("\n"));
             if let Some(site) = self.site_of(failure) {
                 let _ = writeln!(text, "    checked at {site}");
@@ -147,8 +139,9 @@ impl<'a> Explanation<'a> {
 
     /// The names and contents of the files of a failure's directory. `text` is the whole report, `line` the replay
     /// line, and `command` the command that reproduces the run.
-    pub(crate) fn files(&self, text: &str, line: &str, command: &str) -> Vec<(String, String)> {
-        let report = ("report.txt".to_owned(), text.to_owned() + &self.appendix());
+    pub(crate) fn files(&self, text: &str, line: &str, command: &str) -> Vec<(String, Masked)> {
+        let report =
+            ("report.txt".to_owned(), Masked::around(&(text.to_owned() + &self.appendix()), command));
         [report].into_iter().chain(self.attachments(line, command)).collect()
     }
 
@@ -158,27 +151,29 @@ impl<'a> Explanation<'a> {
         for line in &self.outcome.report.diagnostics.stacks {
             let _ = writeln!(text, "  {}", printable(line));
         }
-        self.masked(&text)
+        mask(&text)
     }
 
-    /// The files beside `report.txt`. Users upload them, so they are masked too.
-    pub(crate) fn attachments(&self, line: &str, command: &str) -> Vec<(String, String)> {
-        let mask = &self.outcome.report.diagnostics.mask;
+    /// The files beside `report.txt`.
+    pub(crate) fn attachments(&self, line: &str, command: &str) -> Vec<(String, Masked)> {
         let logs: Vec<String> =
             file_names(&self.outcome.nodes).iter().map(|name| format!("{name}.log")).collect();
         let mut files = vec![
-            ("report.json".to_owned(), format!("{:#}\n", self.json(line, command, &logs))),
-            ("timeline.html".to_owned(), super::html::page(&self.timeline, mask)),
+            ("report.json".to_owned(), Masked::json(&self.json(line, command, &logs), &KEYS_FOR_TOOLS)),
+            ("timeline.html".to_owned(), super::html::page(&self.timeline)),
         ];
         for (node, name) in (0..).map(NodeId).zip(logs) {
-            files.push((name, mask.apply(&self.outputs.get(&node).map(NodeOutput::log).unwrap_or_default())));
+            files.push((
+                name,
+                Masked::text(&self.outputs.get(&node).map(NodeOutput::log).unwrap_or_default()),
+            ));
         }
         let history = &self.outcome.report.diagnostics.history;
         let stem =
             |part: Option<&String>| part.map_or_else(|| "history".to_owned(), |it| format!("history-{it}"));
         let stems: Vec<String> = history.iter().map(|(part, _)| stem(part.as_ref())).collect();
         for (name, (_, text)) in file_names(&stems).iter().zip(history) {
-            files.push((format!("{name}.jsonl"), mask.json_lines(text)));
+            files.push((format!("{name}.jsonl"), Masked::json_lines(text)));
         }
         files
     }
@@ -188,8 +183,7 @@ impl<'a> Explanation<'a> {
         let failure = |failure: &Failure| json!({ "kind": failure.kind(), "message": failure.to_string(), "checked_at": self.site_of(failure) });
         let mut last_output = Map::new();
         for (node, output) in &self.outputs {
-            let lines: Vec<Value> =
-                output.last_lines().iter().map(|line| self.with_masked_text(line.to_json())).collect();
+            let lines: Vec<Value> = output.last_lines().iter().map(|line| line.to_json()).collect();
             if !lines.is_empty() {
                 last_output.insert(node_name(nodes, Some(*node)).to_owned(), lines.into());
             }
@@ -204,7 +198,7 @@ impl<'a> Explanation<'a> {
             "later_failures": self.failures.iter().skip(1).map(failure).collect::<Vec<_>>(),
             "ended_at_ns": report.ended_at.as_nanos(),
             "events": report.events,
-            "story": self.timeline.story.iter().map(|entry| self.with_masked_text(entry.to_json(nodes))).collect::<Vec<_>>(),
+            "story": self.timeline.story.iter().map(|entry| entry.to_json(nodes)).collect::<Vec<_>>(),
             "decisions": self.decisions,
             "last_output": last_output,
             "nodes": nodes.iter().zip(logs).map(|(name, log)| json!({ "name": name, "log": log })).collect::<Vec<_>>(),
@@ -213,16 +207,17 @@ impl<'a> Explanation<'a> {
 }
 
 /// The `report.json` of a run that was not repeated yet. It is enough for a replay.
-pub(crate) fn unexplained_json(seed: u64, failure: &Failure, line: &str, command: &str) -> (String, String) {
+pub(crate) fn unexplained_json(seed: u64, failure: &Failure, line: &str, command: &str) -> (String, Masked) {
     let json = json!({
         "version": JSON_VERSION, "seed": seed.to_string(), "replay": line, "command": command,
         "failure": { "kind": failure.kind(), "message": failure.to_string(), "checked_at": null },
         "later_failures": [], "ended_at_ns": 0, "events": 0, "story": [], "decisions": [], "last_output": {}, "nodes": [],
     });
-    ("report.json".to_owned(), format!("{json:#}\n"))
+    ("report.json".to_owned(), Masked::json(&json, &KEYS_FOR_TOOLS))
 }
 
 /// Raised when a key of `report.json` is removed or changes its meaning.
 const JSON_VERSION: u32 = 1;
+const KEYS_FOR_TOOLS: [&str; 4] = ["seed", "replay", "command", "log"];
 const FEW_DECISIONS: usize = 50;
 const FAILURES_SHOWN_MAX: usize = 5;

@@ -1,20 +1,20 @@
 //! Formats a timeline as a self-contained HTML page.
 
+use samestep_secrets::{Masked, mask};
 use serde_json::{Value, json};
 
-use crate::failure::mask::Mask;
 use crate::report::Timeline;
 use crate::report::mark::{Kind, Mark};
 use crate::report::output::readable;
 
 /// Implements [`Timeline::to_html`].
-pub(super) fn page(timeline: &Timeline, mask: &Mask) -> String {
+pub(super) fn page(timeline: &Timeline) -> Masked {
     let mut marks = timeline.marks();
     let total = marks.len();
     marks.retain(|mark| mark.kind != Kind::Timer && mark.text != "polled");
     let left_out = marks.len().saturating_sub(MARKS_MAX);
     drop_oldest(&mut marks, left_out, timeline);
-    let mut data = json!({
+    let data = json!({
         "title": timeline.title,
         "seed": timeline.seed.to_string(),
         "end": timeline.end.as_nanos(),
@@ -26,29 +26,24 @@ pub(super) fn page(timeline: &Timeline, mask: &Mask) -> String {
         "calls": timeline.cited_calls,
         "marks": marks.iter().map(row).collect::<Vec<_>>(),
     });
-    for key in ["story", "calls", "marks"] {
-        mask.json(&mut data[key]);
-    }
-    // Each sequence that could end the script element begins with `<`.
-    let data = data.to_string().replace('<', "\\u003c");
-    let title = escaped(&timeline.title);
+    let data = Masked::compact_json(data, &["seed", "kinds", "kind"]);
+    let title = Masked::markup(&escaped(&mask(&timeline.title)));
     // The parts are filled in from the start to the end of the page, so that inserted text is never searched for marks.
     let parts = [
-        ("{{TITLE}}", &*title),
-        ("{{STYLE}}", STYLE),
-        ("{{TITLE}}", &title),
-        ("{{DATA}}", &data),
-        ("{{SCRIPT}}", SCRIPT),
+        ("{{TITLE}}", title.clone()),
+        ("{{STYLE}}", Masked::literal(STYLE)),
+        ("{{TITLE}}", title),
+        ("{{DATA}}", data),
+        ("{{SCRIPT}}", Masked::literal(SCRIPT)),
     ];
-    let mut page = String::new();
+    let mut page = Vec::new();
     let mut rest = PAGE;
     for (mark, part) in parts {
         let (before, after) = rest.split_once(mark).expect("`page.html` must contain each placeholder");
-        page.push_str(before);
-        page.push_str(part);
+        page.extend([Masked::literal(before), part]);
         rest = after;
     }
-    page + rest
+    page.into_iter().chain([Masked::literal(rest)]).collect()
 }
 
 /// Removes `count` marks: the oldest ones of the frequent kinds, and then the oldest lines of output. Cited calls stay.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use samestep_secrets::Masked;
 use serde_json::{Value, json};
 
 use crate::kernel::NodeId;
@@ -11,7 +12,7 @@ use crate::report::Timeline;
 use crate::report::mark::{Kind, Mark};
 
 /// Implements [`Timeline::to_perfetto`].
-pub(super) fn trace(timeline: &Timeline) -> String {
+pub(super) fn trace(timeline: &Timeline) -> Masked {
     let mut events = names(timeline);
     events.extend(states(timeline));
     // A flow is written only if both its ends are known. Each end directly follows its slice, because a reader attaches
@@ -31,7 +32,8 @@ pub(super) fn trace(timeline: &Timeline) -> String {
         }
     }
     let other = json!({ "title": timeline.title, "seed": timeline.seed.to_string() });
-    json!({ "displayTimeUnit": "ns", "otherData": other, "traceEvents": events }).to_string()
+    let trace = json!({ "displayTimeUnit": "ns", "otherData": other, "traceEvents": events });
+    Masked::compact_json(trace, &["displayTimeUnit", "seed", "cat"])
 }
 
 fn delivered(what: &Traced) -> Option<u64> {

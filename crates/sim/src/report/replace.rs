@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use samestep_secrets::Masked;
+
 /// Creates a directory for a user's data that only this user can enter. An existing one keeps its mode, and new ancestors
 /// get the usual one.
 pub fn create_private(directory: &Path) -> io::Result<()> {
@@ -17,7 +19,8 @@ pub fn create_private(directory: &Path) -> io::Result<()> {
 /// Writes and syncs a new file, and renames it. If this fails, such as on a full disk, leaves no other file.
 ///
 /// A pipe, a mount point, and a file in a read-only directory cannot be replaced, and are written in place.
-pub fn replace_file(path: &Path, text: &str) -> io::Result<()> {
+pub fn replace_file(path: &Path, text: &Masked) -> io::Result<()> {
+    let text = text.as_str();
     let old = fs::metadata(path).ok();
     if old.as_ref().is_some_and(|old| !old.is_file()) {
         return fs::write(path, text);

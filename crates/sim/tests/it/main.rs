@@ -25,6 +25,7 @@ mod readme;
 mod released;
 mod reports;
 mod saved_runs;
+mod secrets;
 mod seed;
 mod seeds;
 mod sequences;

@@ -139,7 +139,75 @@ fn a_server_that_recovers_from_a_kill_or_seldom_fails_is_in_no_crash_loop() {
             Err("the hourly restart".into())
         });
         let _server = server.restarts(SECOND);
+        test.known("the hourly restart");
     }));
+}
+
+/// A server that fails once after `seconds`. Before that, it may answer a client or try the port of the database.
+fn fails_after(test: &mut Test, seconds: u32, port: Option<u16>) {
+    let _database = test.node("database", 1, |node| async move {
+        node.sleep(25 * SECOND).await;
+        let _listener = node.listen(5432).await?;
+        pending().await
+    });
+    let server = test.node("server", 1, move |node| async move {
+        if node.boot() > 0 {
+            return pending().await;
+        }
+        node.sleep(SECOND * seconds).await;
+        match port {
+            Some(80) => node.listen(80).await?.accept().await?.0.write_all("hello").await.0?,
+            Some(port) => drop(node.connect(&format!("database:{port}")).await),
+            None => {}
+        }
+        Err(format!("the ledger is corrupt at {seconds}").into())
+    });
+    let _server = server.restarts(SECOND);
+    if port == Some(80) {
+        test.client("reader", move |node| async move {
+            node.sleep(SECOND * (seconds + 1)).await;
+            Ok(node.connect("server:80").await?.read(vec![0]).await.0.map(drop)?)
+        });
+    }
+}
+
+#[test]
+fn a_restart_excuses_an_error_only_in_the_start_after_a_fault_or_for_a_port_that_opens() {
+    const ENTRY: &str = "= server: the ledger is corrupt at ..";
+    for (seconds, port, has_fault, reason) in [
+        (20, None, false, Some("no fault has acted, so")),
+        (2, Some(80), false, Some("no fault has acted, so")),
+        (20, Some(5433), false, Some("database:5433 has never accepted")),
+        (20, Some(5432), false, None),
+        (2, None, false, None),
+        (20, None, true, None),
+    ] {
+        let report = |known: Option<&'static str>| {
+            run_for(30, |test| {
+                fails_after(test, seconds, port);
+                known.inspect(|entry| test.known(entry));
+                if has_fault {
+                    after_a_second(test, |faults| faults.kill_process("database"));
+                }
+            })
+        };
+        let Some(reason) = reason else {
+            assert_quiet(&report(None));
+            continue;
+        };
+        assert_report(&report(None), false, &[reason, &format!("`test.known({ENTRY:?})`")]);
+        assert_report(&report(Some("another cause")), false, &[reason]);
+        assert_report(&report(Some(ENTRY)), true, &["known: 16 x server: the ledger is corrupt"]);
+    }
+}
+
+#[test]
+fn a_known_failure_that_ends_every_run_is_no_pass() {
+    let report = run_for(5, |test| {
+        let _server = test.node("server", 1, |_| async { panic!("no pears") });
+        test.known("no pears");
+    });
+    assert_report(&report, false, &["known: 16 x", "inconclusive: known failures ended"]);
 }
 
 #[test]
@@ -176,7 +244,7 @@ fn a_bad_or_undeliverable_signal_panics() {
 #[test]
 fn a_server_that_fails_at_every_boot_fails_the_test() {
     // Seconds of the test, of each boot, and until a restart.
-    for (seconds, lifetime, delay) in [(30, 0, 1), (1, 0, 1), (1, 0, 20), (1, 0, 3_600), (30, 20, 1)] {
+    for (seconds, lifetime, delay) in [(30, 0, 1), (1, 0, 1), (1, 0, 20), (1, 0, 3_600), (30, 4, 1)] {
         let report = run_for(seconds, |test| {
             let server = test.node("server", 1, move |node| async move {
                 node.sleep(SECOND * lifetime).await;

@@ -76,7 +76,7 @@ fn lose_a_thread() {
 }
 
 #[test]
-fn a_hidden_panic_or_crash_fails_unless_the_test_allows_it() {
+fn a_hidden_panic_or_crash_fails_unless_its_cause_is_known() {
     fn catch_and_exit() {
         std::panic::catch_unwind(|| panic!("no pears")).unwrap_err();
     }
@@ -90,25 +90,56 @@ fn a_hidden_panic_or_crash_fails_unless_the_test_allows_it() {
         (|| Program::executable("/bin/sh").args(["-c", "sh -c 'kill -ABRT $$'; sleep 60"]), "signal 6"),
     ];
     for (program, text) in cases {
-        for (allows, restarts_on_panic) in [(false, false), (true, false), (false, true)] {
-            let report = search(1).report(|test| {
+        let report = |known: Option<&str>, restarts_on_panic, has_fault| {
+            search(1).report(|test| {
                 // Only the first boot fails, so the server is in no crash loop.
                 let shop = test.node("shop", 1, move |node| async move {
-                    let program = if allows { program().allow_panics() } else { program() };
-                    if node.boot() == 0 { Ok(program.run(node.providers()).await?) } else { pending().await }
+                    node.sleep(20 * SECOND).await;
+                    if node.boot() == 0 {
+                        Ok(program().run(node.providers()).await?)
+                    } else {
+                        pending().await
+                    }
                 });
                 let _shop =
                     if restarts_on_panic { shop.restarts_on_panic(SECOND) } else { shop.restarts(SECOND) };
-                customer(test, || sleep_secs(2));
-            });
-            let is_ok = allows || restarts_on_panic;
-            assert_report(
-                &report,
-                is_ok,
-                &[text, if is_ok { "warning:" } else { "`Program::allow_panics`" }],
-            );
+                let _other = test.node("other", 1, |_| pending());
+                if has_fault {
+                    test.inject("plan", |faults| async move {
+                        faults.kill_process("other");
+                        Ok(())
+                    });
+                }
+                known.inspect(|entry| test.known(entry));
+                customer(test, || sleep_secs(22));
+            })
+        };
+        for (restarts_on_panic, has_fault) in [(false, false), (false, true), (true, false)] {
+            let failed = report(Some("another cause"), restarts_on_panic, has_fault);
+            assert_report(&failed, false, &[text, "`test.known("]);
+            let entry = failed.text().split("`test.known(").nth(1).unwrap().split(")`").next().unwrap();
+            let entry = entry[1..entry.len() - 1].replace("\\\"", "\"").replace("\\'", "'");
+            assert_report(&report(Some(&entry), restarts_on_panic, has_fault), true, &["known: 1 x shop"]);
         }
+        assert_report(&report(None, true, true), true, &[text, "warning:"]);
     }
+}
+
+#[test]
+fn a_known_panic_hides_no_false_assertion() {
+    require!(support());
+    let report = search(1).report(|test| {
+        shop(test, |_| {
+            Program::new(|| {
+                thread::spawn(|| panic!("no pears")).join().unwrap_err();
+                thread::spawn(|| assert_eq!(std::hint::black_box(1), 2, "the stock is wrong"));
+                sleep_secs(60);
+            })
+        });
+        test.known("no pears");
+        customer(test, || sleep_secs(2));
+    });
+    assert_report(&report, false, &["the stock is wrong"]);
 }
 
 #[test]
@@ -133,7 +164,7 @@ fn a_panic_of_main_fails_whether_or_not_the_program_exits_with_it() {
     let failed = report(|_| Program::new(panic_in_scope));
     assert_report(&failed, false, &["no pears"]);
     assert!(!failed.text().contains("warning:"), "{}", failed.text());
-    assert_report(&report(|_| Program::new(catch_and_serve)), false, &["allow_panics", "no pears"]);
+    assert_report(&report(|_| Program::new(catch_and_serve)), false, &["test.known(", "no pears"]);
 }
 
 #[test]

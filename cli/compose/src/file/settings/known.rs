@@ -4,12 +4,12 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use samestep_secrets::{Mask, is_secret, names_paths};
+
 use crate::file::context::Context;
 use crate::file::error::Result;
 use crate::file::node::Node;
 use crate::file::{interpolation, keys};
-use crate::output::secret_values::{is_secret, names_paths};
-use crate::output::secrets::mask_of;
 
 /// `names` has the name of each value from outside of the file.
 pub(in crate::file) fn read(
@@ -33,7 +33,7 @@ pub(in crate::file) fn read(
         *path = path.filter(|_| names_paths(value));
     }
     let (mut entries, mut seen) = (Vec::new(), BTreeSet::new());
-    let mask = LazyCell::new(|| mask_of(names));
+    let mask = LazyCell::new(|| Mask::new(names));
     for item in items {
         let lookup = |name: &str| match (context.variable_at(name, &item.at), kept.get(name)) {
             (value, Some((text, _))) if !value.is_some_and(is_pattern) => Some(text.as_str()),

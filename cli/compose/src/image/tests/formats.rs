@@ -68,6 +68,33 @@ fn the_name_selects_among_tags() {
 }
 
 #[test]
+fn no_image_runs_in_place_of_another() {
+    // Each row has the only tag of the archive of `orders:1`, the archive of `shipping:1`, and the refusal.
+    for (tag, other, refusal) in [
+        ("shipping:1", "x.oci", Some("has only shipping:1, and is also the archive of shipping:1")),
+        ("app:2", "./x.oci", Some("is also the archive of shipping:1")),
+        ("1", "x.oci", Some("is also the archive of shipping:1")),
+        ("docker.io/library/shipping:1", "y.oci", Some("has only docker.io/library/shipping:1: save")),
+        ("orders:1", "x.oci", None),
+        ("app:2", "y.oci", None),
+    ] {
+        let fixture = Fixture::new(&[]);
+        fixture.index(&[image_with(&fixture, "a", tag)]);
+        let archives =
+            [("orders:1", "x.oci"), ("shipping:1", other)].map(|(name, path)| (name.to_owned(), path.into()));
+        let request = Request {
+            archive: Some(Path::new("x.oci")),
+            archives: &archives.into(),
+            ..fixture.request("orders:1")
+        };
+        match refusal {
+            Some(text) => refuses(&request, text),
+            None => assert_eq!(list(&load(&request, &mut |_| {}).unwrap()), "a"),
+        }
+    }
+}
+
+#[test]
 fn nested_indexes_lead_to_amd64() {
     let fixture = Fixture::new(&[]);
     let absent = |platform: Value| json!({ "digest": digest("absent"), "platform": platform });

@@ -64,6 +64,7 @@ impl Fixture {
         Request {
             name,
             archive: None,
+            archives: const { &BTreeMap::new() },
             directory: self.directory.path(),
             has_build: false,
             variables: &self.variables,

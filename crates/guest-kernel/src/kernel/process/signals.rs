@@ -331,7 +331,7 @@ pub fn is_crash(signal: u8) -> bool {
     bit(signal) & 0b100_1111_1000 != 0
 }
 
-fn is_stop(signal: u8) -> bool {
+pub(super) fn is_stop(signal: u8) -> bool {
     matches!(i32::from(signal), libc::SIGSTOP | libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU)
 }
 

@@ -72,10 +72,13 @@ impl Setup {
             ));
         }
         let has_users = (wants_users(settings) || has_container) && inodes.is_some();
-        let simulator::Conditions { fraction, lateness, salt } =
+        let simulator::Conditions { fraction, lateness, salt, time_of_day, tick_read, leap_count, leap } =
             simulator::current().map(|it| it.conditions()).unwrap_or_default();
-        let conditions = Conditions { fraction, lateness, salt };
-        let date = Date { node: host.epoch, program: settings.start_date.unwrap_or(host.epoch) + fraction };
+        let conditions = Conditions { fraction, lateness, salt, tick_read, leap_count, leap };
+        let date = Date {
+            node: host.epoch,
+            program: settings.start_date.unwrap_or(host.epoch) + time_of_day + fraction,
+        };
         let root = root_directory(settings)?;
         let layer = root.zip(inodes).map(|(root, inodes)| Rc::new(Layer::new(root, inodes, date)));
         if let Some(layer) = &layer

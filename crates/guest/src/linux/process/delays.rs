@@ -8,7 +8,7 @@ use std::time::Duration;
 use samestep_provider_traits::simulator::{CodeSite, ThreadPoint};
 
 use super::{current, question, recorded_stack, report, stall, wakes, with, with_kernel};
-use crate::linux::kernel::ThreadId;
+use crate::linux::kernel::{Kernel, ThreadId, WallRead};
 use crate::linux::wire::{
     Hit, HitKind, ProcessStep, Reply, Report, SharedSite, SiteFault, SiteMode, SiteReport, Step,
 };
@@ -119,6 +119,26 @@ pub(crate) fn plan_start(thread: ThreadId) {
     wakes::note_thread(site_of(HitKind::Start, thread), thread);
     if let Some(delay) = decide(HitKind::Start, thread) {
         with_kernel(|kernel| kernel.node.late_starts.insert(thread, delay));
+    }
+}
+
+/// Decides whether the process `id` is late with the stop that `signal` is about to cause.
+pub(crate) fn plan_stop(id: u32, signal: u8) {
+    if with_kernel(|kernel| kernel.would_stop(id, signal))
+        && let Some((_, time)) = decide(HitKind::AfterStep(ProcessStep::StopSignal), current())
+    {
+        with_kernel(|kernel| kernel.delay_stop(id, time));
+    }
+}
+
+/// Precedes each read of the wall clock by a system call.
+pub(crate) fn before_wall_read() {
+    match with_kernel(Kernel::begin_wall_read) {
+        WallRead::Plain => {}
+        WallRead::Probed(time) => report(Report::Site(SiteReport::WallRead(time))),
+        WallRead::Ticked { wait, time } => {
+            report(Report::Ticked { thread: current().number(), wait, time, stack: recorded_stack() });
+        }
     }
 }
 

@@ -134,8 +134,15 @@ fn optimized_loops_on_an_atomic_stop_no_timer() {
             );
         }
     }
+    fn poll_through_call() {
+        // SAFETY: the loop calls code of its own, which reads a static.
+        unsafe {
+            asm!("jmp 3f", "2: movzx eax, byte ptr [rip + {}]", "ret", "3: call 2b", "test al, al", "je 3b", sym STOP, out("eax") _);
+        }
+    }
     require!(support());
-    let programs: [fn(); 4] = [
+    let programs: [fn(); 5] = [
+        || stop_later(poll_through_call),
         || stop_later(poll),
         || stop_later(test_then_call),
         || stop_later(count_in_a_register),

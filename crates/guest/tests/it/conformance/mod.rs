@@ -132,7 +132,7 @@ fn compare(part: Part, programs: impl Iterator<Item = Program>, can_run: fn() ->
     for program in programs {
         let kind = format!("{program:?}");
         // Some parts crash a child.
-        let (result, mut node) = run(1, program.allow_panics().env(ON_NODE, "1"));
+        let (result, mut node) = run(1, program.judged_by_exit().env(ON_NODE, "1"));
         result.unwrap_or_else(|error| panic!("{kind}: {error}"));
         node.retain(|line| line.starts_with(MARK));
         let differing: Vec<_> = linux.iter().zip(&node).filter(|(linux, node)| linux != node).collect();
@@ -173,7 +173,7 @@ fn each_call_of_the_table_is_compared_with_linux() {
     ];
     child::enter(|| MODULES.concat().into_iter().for_each(run_on_node));
     require!(crate::node::support());
-    let (result, lines) = run(1, itself().allow_panics().io_uring().strace());
+    let (result, lines) = run(1, itself().judged_by_exit().io_uring().strace());
     result.unwrap();
     let made: BTreeSet<&str> =
         lines.iter().filter_map(|line| Some(line.split_once("] ")?.1.split_once('(')?.0)).collect();

@@ -7,6 +7,8 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
+use samestep_secrets::Masked;
+
 use crate::campaign::replay_line::saved::{Saved, without_comment};
 use crate::campaign::replay_line::{Replay, ReplayParseError, text};
 use crate::report::replace::replace_file;
@@ -57,7 +59,7 @@ pub(crate) fn add(path: &Path, saved: &Saved) -> Result<bool, RegressionsError> 
         text.push('\n');
     }
     text.push_str(&line_of(saved, &text));
-    replace_file(path, &text)?;
+    replace_file(path, &Masked::record(text))?;
     Ok(true)
 }
 
@@ -80,7 +82,7 @@ pub(in crate::campaign) fn replace(
             replaced.push_str(line);
         }
     }
-    Ok(replace_file(path, &replaced)?)
+    Ok(replace_file(path, &Masked::record(replaced))?)
 }
 
 /// Creates the file's directory, and keeps other threads and processes from changing the file.

@@ -15,6 +15,7 @@ pub(crate) mod similar;
 mod steps;
 mod table;
 pub(crate) mod tally;
+mod ticks;
 pub(super) mod work;
 
 use std::cmp::Reverse;
@@ -47,6 +48,7 @@ use crate::failure::note::NoteKind;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
+use crate::random::conditions::has_tick;
 use crate::random::stream::Stream;
 use crate::run::request::{Outcome, Request, Scenario, Source};
 use crate::scenario::faults::strategies::crash_point::{CrashPoint, KINDS};
@@ -106,6 +108,7 @@ pub(crate) fn run_after(
         plan,
         scenario,
         report: CampaignReport::default(),
+        has_tried_ticks: false,
         plateau: 0,
         reached: 0,
         stopwatch: prelude.as_ref().map_or(&whole_time, |prelude| prelude.stopwatch),
@@ -149,6 +152,7 @@ struct Campaign<'a> {
     plan: &'a CampaignPlan,
     scenario: &'a dyn Scenario,
     report: CampaignReport,
+    has_tried_ticks: bool,
     /// Number of runs in a row that reached nothing new, and number of sites that were reached so far.
     plateau: usize,
     reached: usize,
@@ -177,6 +181,10 @@ impl Campaign<'_> {
         }
         self.stopwatch.set_running(true);
         self.run_seeds()?;
+        // A change can move the read of the clock at which a saved run has its tick.
+        if passed.iter().any(|(saved, ..)| has_tick(saved.replay.tape.as_ref())) {
+            self.try_ticks(usize::MAX)?;
+        }
         self.recheck(&passed)?;
         if self.plan.has_baseline && TestPolicy::of(self.report.kind).judges_baseline {
             self.take_without_faults(self.scenario.run(&Request::without_faults()))?;
@@ -210,6 +218,9 @@ impl Campaign<'_> {
         let progress = Progress::start(&plan.name);
         let (mut made, mut has_enough, mut flow) = (0, false, ControlFlow::Continue(()));
         while made < count && !has_enough && flow.is_continue() {
+            if made > 0 && self.shard.0 == 1 {
+                self.try_ticks(count)?;
+            }
             let generation = self.generation(made, count - made);
             has_enough = generation.is_empty();
             let (first, has_outlines) = (made, self.schedule.starts.is_some());
@@ -445,8 +456,12 @@ impl Campaign<'_> {
         self.report.tally.add(&outcome);
         let Outcome { report, checks, config, families_on, notes, summary, .. } = outcome;
         if let Some(summary) = summary.filter(|_| self.plan.only.is_none()) {
-            self.take_evidence(summary.evidence, &report.diagnostics.known);
+            self.take_evidence(summary.evidence);
         }
+        if self.plan.only.is_none() {
+            self.take_known(&report.diagnostics.known);
+        }
+        self.report.runs_ended_early += usize::from(report.diagnostics.has_ended_early);
         self.take_warnings(report.diagnostics.warnings, replay);
         for (site, is_excused) in report.diagnostics.plan_sleeps {
             *self.plan_sleeps.entry(site).or_default() |= is_excused;
@@ -507,11 +522,14 @@ impl Campaign<'_> {
         if self.plan.stops_at_first_failure { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    fn take_evidence(&mut self, evidence: Evidence, known: &Known) {
+    fn take_evidence(&mut self, evidence: Evidence) {
         match &mut self.report.evidence {
             Some(earlier) => earlier.absorb(evidence),
             None => self.report.evidence = Some(evidence),
         }
+    }
+
+    fn take_known(&mut self, known: &Known) {
         for (text, failure) in &known.hits {
             let new = || KnownCause { text: text.clone(), runs: 0, message: None };
             let cause = self.report.known.entry(text.clone()).or_insert_with(new);

@@ -6,7 +6,7 @@ use crate::campaign::replay_line::Replay;
 use crate::failure::limit::is_stop_requested;
 use crate::providers::is_speed;
 use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape};
-use crate::random::conditions::{GOLDEN_STEP, Need, USUAL_LATENESS, later};
+use crate::random::conditions::{GOLDEN_STEP, Need, USUAL_LATENESS, has_tick, later};
 use crate::random::setup_sites::{LATE_TIMERS, ORDER_SALT, RANDOM_SALT, key};
 use crate::run::request::{Request, Scenario};
 
@@ -23,6 +23,7 @@ impl Need {
             Self::Order => without(is_order).or_else(|| Some(with(ORDER_SALT, number))),
             Self::Speed => without(is_speed),
             Self::Fraction => Some(later(tape, number * GOLDEN_STEP)),
+            Self::Tick => None,
             Self::Random => Some(with(RANDOM_SALT, number)),
             Self::ExactTimers => USUAL_LATENESS.get(turn).map(|micros| with(LATE_TIMERS, *micros)),
         }
@@ -33,6 +34,10 @@ impl Need {
 ///
 /// The search ends with the first turn that finds a need, because each variation costs a whole run.
 pub(crate) fn find(scenario: &dyn Scenario, replay: &Replay, cause: &str) -> BTreeSet<Need> {
+    // Shrinking removes a tick that the failure does not need. Any other change would only make the run miss it.
+    if has_tick(replay.tape.as_ref()) {
+        return [Need::Tick].into();
+    }
     let request = replay.request();
     let tape = request.tape.clone().unwrap_or_default();
     let is_needed = |need: &Need, turn| {

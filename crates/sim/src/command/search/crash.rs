@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use samestep_provider_traits::simulator::Contents;
 use samestep_provider_traits::{Attributes, StorageProvider};
+use samestep_secrets::Masked;
 
 use crate::campaign::check::test_scenario;
 use crate::campaign::parallel::run_in_order;
@@ -44,15 +45,15 @@ pub fn map_in_order<I: Sync, T: Send>(items: &[I], jobs: usize, run: impl Fn(&I)
 pub struct Failures(FailureDirectory);
 
 impl Failures {
-    /// Removes the earlier failures, unless another search still runs.
-    pub fn new(directory: &Path) -> Self {
-        let directory = FailureDirectory::for_search(directory.to_owned());
+    /// Removes the earlier failures of `subject`, unless another search still runs.
+    pub fn new(directory: &Path, subject: &str) -> Self {
+        let directory = FailureDirectory::for_search(directory.to_owned(), subject);
         directory.removal_note().into_iter().for_each(print_now);
         Self(directory)
     }
 
     /// Writes the files of one failure, given by name and contents. Returns its directory.
-    pub fn write(&self, files: &[(String, String)]) -> io::Result<PathBuf> {
+    pub fn write(&self, files: &[(String, Masked)]) -> io::Result<PathBuf> {
         self.0.try_write(files)
     }
 }

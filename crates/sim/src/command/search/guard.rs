@@ -8,6 +8,7 @@ use crate::campaign::replay_line::Replay;
 use crate::campaign::stopwatch::Stopwatch;
 use crate::failure::cause::key_of_text;
 use crate::failure::limit::{Limit, is_stop_requested, real_time};
+use crate::random::conditions::is_probe;
 use crate::run::request::{Outcome, Request, Scenario};
 
 /// The runs that were abandoned for one reason.
@@ -69,7 +70,8 @@ impl Scenario for Guard<'_> {
         let began_at = real_time();
         let outcome = self.inner.run(&Request { limit: self.limit(), ..request.clone() });
         let state = &mut *self.state();
-        if let Some(abandoned) = Abandoned::of(request, &outcome) {
+        if let Some(abandoned) = Abandoned::of(request, &outcome).filter(|_| !is_probe(request.tape.as_ref()))
+        {
             state
                 .abandoned
                 .entry(key_of_text(&abandoned.message))

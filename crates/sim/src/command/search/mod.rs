@@ -19,6 +19,8 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use samestep_secrets::Masked;
+
 use crate::campaign::check::{COMPARE_EVERY, SHRINK_RUNS_MAX, test_scenario};
 use crate::campaign::environment::seed_of_shard;
 use crate::campaign::failure_text::{warnings, warnings_text};
@@ -89,6 +91,8 @@ pub struct Pace<'a> {
     pub unserved_ports: &'a [u16],
     /// The real time of the run without faults.
     pub full_time: Duration,
+    /// The simulated time until its clients ended, if they did.
+    pub client_time: Option<Duration>,
     /// The real time of the trials of short runs, if the search has such runs.
     pub short_time: Option<Duration>,
     /// Whether most runs skip the start-up of a test runner.
@@ -106,10 +110,12 @@ type Begin<'a> = dyn Fn(Pace<'_>) -> Result<(), Box<dyn Error>> + 'a;
 pub struct Output {
     /// The parent of the numbered directories.
     pub directory: PathBuf,
+    /// The command or the Compose files under test. A search replaces only the failures of the same subject.
+    pub subject: String,
     /// The command that takes a replay line as its last argument. Empty if a replay needs the directory.
     pub replayer: String,
     /// Further files for each directory, by name and contents.
-    pub files: Vec<(String, String)>,
+    pub files: Vec<(String, Masked)>,
 }
 
 /// One run with its report.
@@ -150,7 +156,7 @@ impl Search {
     ) -> Result<Findings, Box<dyn Error>> {
         let saved = regressions::read_lines(&self.regressions)
             .map_err(|error| format!("{}: {}", self.regressions.display(), with_causes(&error)))?;
-        let directory = &FailureDirectory::for_search(output.directory.clone());
+        let directory = &FailureDirectory::for_search(output.directory.clone(), &output.subject);
         directory.removal_note().into_iter().for_each(print_now);
         let scenario = test_scenario(define);
         let timer = WallTimer::start();
@@ -200,6 +206,7 @@ impl Search {
                 failure: start.failure().map(ToString::to_string).as_deref(),
                 files: &files,
                 full_time,
+                client_time: client_time(&start),
                 short_time,
                 skips_start_up: !start.report.marks.is_empty(),
                 obstacle,
@@ -294,18 +301,26 @@ pub fn up(
             outcome.summary.as_ref().and_then(|it| it.evidence.doubt()).filter(|it| *it == Doubt::CutShort)
         }
     };
-    let mut run =
-        explain_start(&outcome, output, &FailureDirectory::for_single_run(output.directory.clone()));
+    let mut run = explain_start(&outcome, output, &output.for_single_run());
     run.text += &(known_text(&outcome) + &warnings_text(&outcome.report.diagnostics.warnings));
     (doubt, run)
 }
 
-/// Makes only the run without faults, whose output goes to `listener`.
-pub fn passes_without_faults(listener: Listener, define: &(dyn Fn(&mut Test) + Sync)) -> bool {
-    run_without_faults(&test_scenario(define), listener).failure().is_none()
+/// Makes only the run without faults, whose output goes to `listener`. Returns the simulated time of its clients if it passes.
+pub fn time_without_faults(listener: Listener, define: &(dyn Fn(&mut Test) + Sync)) -> Option<Duration> {
+    let outcome = run_without_faults(&test_scenario(define), listener);
+    outcome.failure().is_none().then(|| client_time(&outcome).unwrap_or_default())
+}
+
+fn client_time(outcome: &Outcome) -> Option<Duration> {
+    outcome.summary.as_ref()?.clients_end
 }
 
 impl Output {
+    fn for_single_run(&self) -> FailureDirectory {
+        FailureDirectory::for_single_run(self.directory.clone(), &self.subject)
+    }
+
     fn command(&self, line: &str) -> String {
         if self.replayer.is_empty() {
             "samestep replay DIRECTORY_OF_THIS_FILE".to_owned()
@@ -338,16 +353,19 @@ impl ExplainedRun {
     fn write_files(
         &mut self,
         report: &str,
-        attachments: Vec<(String, String)>,
+        attachments: Vec<(String, Masked)>,
         output: &Output,
         parent: &FailureDirectory,
     ) -> bool {
         // A full disk must not keep the files for a replay from being written, so they come first.
         let mut files = output.files.clone();
-        files.extend(self.saved.iter().map(|saved| (SAVED_FILE.to_owned(), format!("{saved}\n"))));
+        files.extend(
+            self.saved.iter().map(|saved| (SAVED_FILE.to_owned(), Masked::record(format!("{saved}\n")))),
+        );
+        let command = output.command(&self.line);
         files.push((
             "report.txt".to_owned(),
-            format!("{report}  reproduce with: {}\n", output.command(&self.line)),
+            Masked::around(&format!("{report}  reproduce with: {command}\n"), &command),
         ));
         files.extend(attachments);
         let directory = self.directory.take().map_or_else(|| parent.create_next(), Ok);

@@ -16,7 +16,7 @@ use crate::campaign::run_report::request_with_events;
 use crate::campaign::run_twice::compare_with_repetitions;
 use crate::failure::note::{Note, NoteKind, lines};
 use crate::failure::stuck::with_watch;
-use crate::report::{Explanation, FailureDirectory};
+use crate::report::Explanation;
 use crate::run::RunReport;
 use crate::run::inference::Runner;
 use crate::run::inspection::Inspection;
@@ -49,7 +49,6 @@ pub fn replay(
         }
         outcome
     });
-    let saved = saved.masked(&outcome);
     let tests = match &start {
         Some(start) => start.passed_tests(),
         None => outcome
@@ -113,7 +112,7 @@ fn explain(
         ..ExplainedRun::new(outcome.failure(), format!("{}{}", saved.replay, saved.inputs))
     };
     let whole = lines(changes.to_vec()) + &with_story(explanation.text(None));
-    run.write(&whole, &explanation, output, &FailureDirectory::for_single_run(output.directory.clone()));
+    run.write(&whole, &explanation, output, &output.for_single_run());
     run
 }
 
@@ -141,7 +140,6 @@ pub(super) fn saved_line(replay: &Replay, outcome: &Outcome) -> Option<String> {
 }
 
 pub(super) fn changes(saved: &Saved, outcome: &Outcome) -> Vec<Note> {
-    let saved = saved.masked(outcome);
     let mut changes = saved.changes(outcome);
     if !outcome.fits(saved.replay.config) && outcome.parts.kind == TestKind::Services {
         changes.insert(

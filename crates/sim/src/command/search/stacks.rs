@@ -11,7 +11,6 @@ use samestep_provider_traits::simulator::{
 };
 
 use crate::failure::limit::is_stop_requested;
-use crate::failure::mask::Mask;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::incident::Happened;
 use crate::kernel::trace::Keep;
@@ -25,15 +24,8 @@ pub(super) fn add_stacks(scenario: &dyn Scenario, request: &Request, outcome: &m
     if !diagnostics.has_runtime || report.failures.is_empty() || diagnostics.abandoned.is_some() {
         return;
     }
-    let mask = diagnostics.mask.clone();
-    let mut asker = Asker {
-        scenario,
-        request,
-        mask,
-        whole: Vec::new(),
-        shown: BTreeSet::new(),
-        has_reported_silence: false,
-    };
+    let mut asker =
+        Asker { scenario, request, whole: Vec::new(), shown: BTreeSet::new(), has_reported_silence: false };
     let (mut stalls, mut switches) = (Vec::new(), Vec::new());
     for incident in report.faults.incidents_mut() {
         match &mut incident.what {
@@ -72,7 +64,6 @@ pub(super) fn add_stacks(scenario: &dyn Scenario, request: &Request, outcome: &m
 struct Asker<'a> {
     scenario: &'a dyn Scenario,
     request: &'a Request,
-    mask: Mask,
     /// The lines for `report.txt`.
     whole: Vec<String>,
     /// The lines about other threads in the story so far. A thread that has not moved is named only once.
@@ -211,8 +202,8 @@ impl Asker<'_> {
             }
         }
         for frame in answer.stacks.iter_mut().flat_map(|stack| &mut stack.frames) {
-            frame.function = self.mask.apply(&frame.function);
-            frame.file = self.mask.apply(&frame.file);
+            frame.function = samestep_secrets::mask(&frame.function);
+            frame.file = samestep_secrets::mask(&frame.file);
         }
         answer
     }

@@ -61,8 +61,7 @@ impl Supervise for Supervisor {
         inner.narrator = Some(node_of(&inner.settings.narrator));
         inner.reference = reference;
         inner.members = Members::of(members);
-        core.diagnostics.known = Known::new(&inner.settings.known, inner.settings.mask.clone());
-        core.diagnostics.mask = inner.settings.mask.clone();
+        core.diagnostics.known = Known::new(&inner.settings.known);
         core.diagnostics.excerpter = inner.settings.excerpter;
         for text in &inner.settings.changes {
             core.kernel.incident(None, || Happened::Operated(text.clone()));
@@ -138,7 +137,11 @@ impl Inner {
 
     pub(super) fn warn_at_end(&self, core: &mut WorldState) {
         if self.clients_ended_within(2) {
-            core.diagnostics.warn(EARLY_END, EARLY_END);
+            let mut nodes =
+                self.rules.processes.iter().zip(&self.nodes).filter(|(it, _)| it.policy.role == Role::Client);
+            let has_jumped = nodes.any(|(_, node)| core.kernel.faults.has_effect(*node, Effect::Clock));
+            let text = if has_jumped { EARLY_END_BY_CLOCK } else { EARLY_END };
+            core.diagnostics.warn(EARLY_END, text);
         }
         let began_at = self.faults.map_or(Duration::ZERO, |(began_at, _)| began_at);
         let is_early = |it: &&Process| it.last_end.as_ref().is_some_and(|end| end.at < began_at);
@@ -221,5 +224,8 @@ fn has_result(process: &Process) -> bool {
 
 const SHARED: &str =
     "Several services change it, and a change by one makes the entries of the others durable";
+const EARLY_END_BY_CLOCK: &str = "in some runs, the clients ended in the first half of the faults, after a fault had \
+    moved their wall clock: let them work for $SAMESTEP_FAULT_SECONDS by a monotonic clock, such as /proc/uptime, which \
+    bash's SECONDS is not";
 const EARLY_END: &str = "in some runs, the clients ended in the first half of the faults: let them work for \
     $SAMESTEP_FAULT_SECONDS, or lower `x-samestep.duration`";

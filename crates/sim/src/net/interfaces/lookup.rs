@@ -82,8 +82,9 @@ impl Network {
         let mut found: Vec<IpAddr> = all.iter().filter(|it| self.is_listed(it)).map(|it| it.ip).collect();
         if found.is_empty() {
             // The caller would have connected.
-            kernel.progress.connect(node, self.interfaces.by_ip[&all[0].ip]);
-            kernel.progress.miss_peer(node, kernel.now);
+            let peer = self.interfaces.by_ip[&all[0].ip];
+            kernel.progress.connect(node, peer);
+            kernel.refusals.handle_refusal(node, (peer, None), kernel.now);
             return Err(LookupError::Stopped(host.to_owned()));
         }
         if self.has_containers {

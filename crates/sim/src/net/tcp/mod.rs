@@ -185,7 +185,8 @@ impl Network {
     /// Fails an end: every later operation on it returns this error.
     pub(super) fn fail_end<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, end: EndId, kind: ErrorKind) {
         let Some(connection) = self.connections.get_mut(end.connection) else { return };
-        let (number, peer) = (connection.number, connection.end(end.side.other()).node);
+        let (number, other) = (connection.number, connection.end(end.side.other()));
+        let (peer, port) = (other.node, other.address.port());
         let state = connection.end_mut(end.side);
         if !matches!(state.tcp_state, TcpState::Open | TcpState::Connecting) {
             return;
@@ -193,7 +194,7 @@ impl Network {
         state.tcp_state = TcpState::Failed(kind);
         let node = state.node;
         if kind == ErrorKind::ConnectionRefused && peer != node {
-            kernel.progress.miss_peer(node, kernel.now);
+            kernel.refusals.handle_refusal(node, (peer, Some(port)), kernel.now);
         }
         state.timeouts.cancel(kernel);
         kernel.wake(state.reader.take());

@@ -2,6 +2,7 @@
 
 pub(crate) mod code_sites;
 pub(crate) mod delays;
+pub(crate) mod exits;
 pub(crate) mod marks;
 pub(crate) mod programs;
 pub(crate) mod sdk;

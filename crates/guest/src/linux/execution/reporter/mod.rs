@@ -49,6 +49,7 @@ pub(super) struct Reporter {
     fails_on_unsupported: bool,
     /// Whether a restart hides the error of the program.
     restarts: bool,
+    restarts_on_panic: bool,
     is_service: bool,
     pub(super) is_recorded: bool,
     compute_limit: Duration,
@@ -68,6 +69,7 @@ impl Reporter {
         output: Output,
         settings: &Settings,
         restarts: bool,
+        restarts_on_panic: bool,
     ) -> Self {
         Self {
             providers,
@@ -84,6 +86,7 @@ impl Reporter {
             allows_panics: settings.allows_panics,
             fails_on_unsupported: settings.fails_on_unsupported,
             restarts,
+            restarts_on_panic,
             is_recorded: settings.service.is_recorded,
             is_service: settings.service.is_compose,
             compute_limit: settings.compute_limit,
@@ -141,6 +144,10 @@ impl Reporter {
                     "the later work of {name:?}, which still runs in the background when the command exits"
                 )),
                 Report::RefusedRing => self.warn_of_refused_ring(),
+                Report::Ticked { thread, wait, time, stack } => {
+                    let text = super::sites::describe_tick(thread, wait, time, &stack);
+                    self.simulator.iter().for_each(|it| it.log_late_operation(text.clone()));
+                }
                 Report::LateOperation(text) => {
                     self.simulator.iter().for_each(|it| it.log_late_operation(text.clone()));
                 }

@@ -14,12 +14,15 @@ impl Reporter {
     /// may run a command again after its panic.
     pub(super) fn handle_panic(&mut self, panic: Panic, is_survived: bool) -> Result<(), RunError> {
         let is_of_main = panic.thread == "main";
-        let is_hidden =
-            if self.is_service { is_survived && !is_of_main } else { self.restarts || !is_of_main };
-        if is_hidden && !self.allows_panics {
-            return Err(self.fail_by_default(panic.into()));
+        let is_hidden = if self.is_service {
+            is_survived && !is_of_main
+        } else {
+            self.restarts && !self.restarts_on_panic || !is_of_main
+        };
+        if is_hidden && !self.may_panic() {
+            return self.fail_unless_known(panic.into());
         }
-        if self.restarts {
+        if self.restarts && (self.is_service || self.may_panic()) {
             self.warn_of_panic(&panic, "went on, or was restarted");
         } else if !is_of_main {
             self.warn_of_panic(&panic, "went on");
@@ -32,10 +35,11 @@ impl Reporter {
     /// Judges the panics of `main` with which the program has not ended.
     pub(super) fn judge_main_panics(&mut self) -> Result<(), RunError> {
         for panic in std::mem::take(&mut self.main_panics) {
-            if !self.allows_panics && !self.is_service {
-                return Err(self.fail_by_default(panic.into()));
+            if self.allows_panics || self.is_service {
+                self.warn_of_panic(&panic, "did not exit with this panic");
+            } else {
+                self.fail_unless_known(panic.into())?;
             }
-            self.warn_of_panic(&panic, "did not exit with this panic");
         }
         Ok(())
     }
@@ -43,12 +47,21 @@ impl Reporter {
     /// After a fault, a server of a Compose file may abort a child on purpose, as PostgreSQL does after a failed sync.
     pub(super) fn handle_crashed_child(&self, signal: i32, text: &str) -> Result<(), RunError> {
         let is_defect = matches!(signal, libc::SIGSEGV | libc::SIGILL | libc::SIGFPE);
-        let may_abort = self.is_service && self.simulator.as_ref().is_some_and(|it| it.has_faults());
-        if !self.allows_panics && (is_defect || !may_abort) {
-            return Err(self.fail_by_default(RunError::Signal { signal, errors: text.to_owned() }));
+        let may_abort = self.is_service && self.has_faults();
+        if !self.may_panic() && (is_defect || !may_abort) {
+            return self.fail_unless_known(RunError::Signal { signal, errors: text.to_owned() });
         }
         self.providers.warn(text, &format!("{text}. The program went on"));
         Ok(())
+    }
+
+    /// Whether any panic or crash is only a warning. A restart excuses those only after a fault.
+    fn may_panic(&self) -> bool {
+        self.allows_panics || self.restarts_on_panic && self.has_faults()
+    }
+
+    fn has_faults(&self) -> bool {
+        self.simulator.as_ref().is_some_and(|it| it.has_faults())
     }
 
     fn warn_of_panic(&self, Panic { thread, location, message }: &Panic, outcome: &str) {

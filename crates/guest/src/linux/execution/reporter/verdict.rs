@@ -20,12 +20,11 @@ impl Reporter {
             ExitReason::Exited(0) => return self.judge_main_panics(),
             ExitReason::Exited(code) => RunError::Exited { code, errors },
             ExitReason::Signal(signal) => {
-                let error = RunError::Signal { signal: signal.into(), errors };
+                let error = RunError::Signal { signal: signal.into(), errors: errors.clone() };
                 // The supervisor of a Compose file judges the exits of its services.
-                if self.restarts && is_crash(signal) && !self.allows_panics && !self.is_service {
-                    return Err(self.fail_by_default(error));
-                }
-                if self.restarts {
+                if self.restarts && is_crash(signal) && !self.restarts_on_panic && !self.is_service {
+                    self.fail_unless_known(RunError::Signal { signal: signal.into(), errors })?;
+                } else if self.restarts {
                     self.providers
                         .warn(&format!("signal {signal}"), &format!("a restart hid an error: {error}"));
                 }
@@ -76,22 +75,25 @@ impl Reporter {
         self.fail_with_advice(error, "")
     }
 
-    /// Fails the whole run with a panic or a crash that the test could allow.
-    pub(super) fn fail_by_default(&self, error: RunError) -> RunError {
-        self.fail_with_advice(error, &format!("\n    {}", Advice::AllowPanics.text(self.is_service)))
+    /// Fails the whole run with a panic or a crash, unless the test accepts its cause. The supervisor of a Compose file
+    /// decides that at the end of the run.
+    pub(super) fn fail_unless_known(&self, error: RunError) -> Result<(), RunError> {
+        let advice = match self.simulator.as_ref().filter(|_| !self.is_service) {
+            Some(simulator) => match simulator.excuse(&cause_of(&error), &error.to_string()) {
+                Ok(()) => return Ok(()),
+                Err(advice) => advice,
+            },
+            None => format!("\n    {}", Advice::AcceptCause.text(self.is_service)),
+        };
+        Err(self.fail_with_advice(error, &advice))
     }
 
     fn fail_with_advice(&self, error: RunError, advice: &str) -> RunError {
-        let cause = match &error {
-            // Tests that skip on such a machine look at this error.
-            RunError::Unsupported(_) => return error,
-            RunError::NotImplemented { call, .. } | RunError::ChildProcess { call, .. } => call.clone(),
-            RunError::Panicked { location, .. } => format!("panicked at {location}"),
-            RunError::Stuck { .. } => "stuck".to_owned(),
-            RunError::Deadlock { .. } => "deadlock".to_owned(),
-            RunError::Signal { signal, .. } => format!("signal {signal}"),
-            _ => error.to_string(),
-        };
+        // Tests that skip on such a machine look at this error.
+        if matches!(error, RunError::Unsupported(_)) {
+            return error;
+        }
+        let cause = cause_of(&error);
         if let (RunError::Deadlock { .. }, Some(simulator)) = (&error, &self.simulator) {
             simulator.note_deadlock();
         }
@@ -119,5 +121,16 @@ impl Reporter {
         if simulator.verdict_count() == count {
             to_simulator(simulator.as_ref());
         }
+    }
+}
+
+fn cause_of(error: &RunError) -> String {
+    match error {
+        RunError::NotImplemented { call, .. } | RunError::ChildProcess { call, .. } => call.clone(),
+        RunError::Panicked { location, .. } => format!("panicked at {location}"),
+        RunError::Stuck { .. } => "stuck".to_owned(),
+        RunError::Deadlock { .. } => "deadlock".to_owned(),
+        RunError::Signal { signal, .. } => format!("signal {signal}"),
+        _ => error.to_string(),
     }
 }

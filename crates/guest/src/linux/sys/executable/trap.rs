@@ -53,7 +53,7 @@ pub(super) fn return_without_signals() -> ! {
             kernel.clocks(),
             kernel.node.uptime_at_start(),
             kernel.node.site_mode,
-            kernel.wants_clock_call(current()),
+            kernel.wants_clock_call(current()) || kernel.numbers_wall_reads(),
         )
     });
     breakpoints::update(site_mode);

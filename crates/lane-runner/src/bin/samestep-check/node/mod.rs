@@ -55,7 +55,7 @@ fn program(request: &NodeRequest, words: &[OsString], mounts: &Mounts) -> io::Re
         .arg("-c")
         .arg(OsString::from_vec(script))
         .current_dir(request.on_node(env::current_dir()?.as_ref()))
-        .allow_panics()
+        .judged_by_exit()
         .host_name(&request.host_name)
         .user(&request.user_name, request.user_id)
         .cpus(request.cpu_count)

@@ -4,6 +4,7 @@ use crate::campaign::replay_line::Replay;
 use crate::campaign::search::Campaign;
 use crate::failure::limit::is_stop_requested;
 use crate::random::choice::is_branched;
+use crate::random::conditions::has_tick;
 use crate::random::setup_sites::{NEW_ENTROPY, WITHOUT_FAULTS, key};
 use crate::random::stream::Stream;
 use crate::run::outline::Outline;
@@ -17,7 +18,8 @@ impl Campaign<'_> {
         cause: &str,
     ) -> Option<(Replay, Outcome)> {
         let (outline, mut tape) = Outline::split(failed.tape.clone());
-        let can_move = outline.point.is_none() && tape.as_ref().is_none_or(is_branched);
+        let can_move =
+            outline.point.is_none() && !has_tick(tape.as_ref()) && tape.as_ref().is_none_or(is_branched);
         (can_move && self.plan.shrink_runs_max > 0).then_some(())?;
         if let Some(tape) = &mut tape {
             tape.remove(&key(WITHOUT_FAULTS));

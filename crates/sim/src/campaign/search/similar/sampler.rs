@@ -189,6 +189,7 @@ impl<'a> Sampler<'a> {
         }
         let Beginning { outline, is_evidence } = self.beginning;
         let steps = match outline.point.and(outline.start) {
+            _ if conditions::has_tick(saved.tape.as_ref()) => 0,
             None if is_evidence => self.drawn as u64,
             start => start.filter(|_| start != saved.outline().start).unwrap_or(0),
         };

@@ -62,6 +62,17 @@ impl Snapshot {
         FileState::of(&self.0, self.0.peek(path), Fate::Kept, true)
     }
 
+    /// The contents of a file, up to `bytes_max`. Empty if there is no such file.
+    pub fn bytes(&self, path: &Path, bytes_max: usize) -> Vec<u8> {
+        let Some(inode) = self.0.peek(path).filter(|inode| self.0.has_file(*inode)) else {
+            return Vec::new();
+        };
+        let contents = &self.0.file(inode).contents;
+        let mut bytes = vec![0; usize::try_from(contents.len()).unwrap_or(usize::MAX).min(bytes_max)];
+        contents.read(0, &mut bytes);
+        bytes
+    }
+
     /// A hash of the mode, the owner and the modification time of an entry.
     pub fn attributes(&self, path: &Path) -> u64 {
         let inode = self.0.peek(path);

@@ -220,6 +220,7 @@ fn send(process: u32, thread: Option<ThreadId>, signal: i32) -> Result<(), Errno
     }
     let (signal, code) =
         (signal_number(signal)?, if thread.is_some() { libc::SI_TKILL } else { libc::SI_USER });
+    process::delays::plan_stop(process, signal);
     let (effect, crash) = with_kernel(|kernel| {
         let origin = Origin { code, sender: kernel.process.id, ..Origin::default() };
         let was_alive = kernel.process.exit.is_none();

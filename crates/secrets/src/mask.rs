@@ -1,14 +1,24 @@
-//! Replaces the secret values of a project's variables with their names. Programs print such values in their errors, and
-//! users commit and upload the messages. Any long value counts as secret, and a short one if its name says so.
+//! Replaces the secret values of variables with their names. Programs print such values in their errors, and users commit
+//! and upload the messages. Any long value counts as secret, and a short one if its name says so.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::fmt;
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use samestep_sim::command::Mask;
+use aho_corasick::{AhoCorasick, AhoCorasickKind};
 
-use super::secret_values::{CHARS_MIN, is_short_secret, long_lines, masked_values, names_paths};
+use crate::forms;
+use crate::values::{CHARS_MIN, Names, is_short_secret, long_lines, masked_values, names_paths};
+
+/// The replacement of some values. [`mask`](crate::mask()) applies that of the process.
+pub struct Mask {
+    /// The longest is first, because a URL can contain the value of another variable.
+    long: Vec<Secret>,
+    /// Each has its value and its name. The longest is first.
+    short: Vec<(String, String)>,
+    /// Finds the start and the end of each long value, and then each short value. A text without those needs no work.
+    parts: AhoCorasick,
+}
 
 struct Secret {
     value: String,
@@ -18,53 +28,52 @@ struct Secret {
     start: String,
 }
 
-/// `names` has the name of each value.
-pub fn mask_of(names: &BTreeMap<String, String>) -> Mask {
-    let mut secrets = Vec::new();
-    let names = masked_values(names);
-    let mut short: Vec<(String, String)> = (names
-        .clone()
-        .filter(|(value, name)| is_short_secret(name, value)))
-    .flat_map(|(value, name)| forms(value).into_iter().map(move |form| (form, format!("${{{name}}}"))))
-    .collect();
-    short.sort_by_key(|(value, _)| Reverse(value.len()));
-    // A message has single lines, and can quote them.
-    for (line, name) in names.flat_map(|(value, name)| long_lines(value).map(move |line| (line, name))) {
-        secrets
-            .extend(forms(line).iter().flat_map(|form| long_lines(form)).map(|form| Secret::new(form, name)));
+impl Mask {
+    /// The mask of those `names` that are secret.
+    pub fn new(names: &Names) -> Self {
+        let (mut long, mut short) = (Vec::new(), Vec::new());
+        for (value, name) in masked_values(names) {
+            let mut whole = forms::base64(value);
+            if is_short_secret(name, value) {
+                whole.extend(forms::escaped(value));
+            } else {
+                // A message has single lines, and can quote them.
+                let mut lines: BTreeSet<String> = long_lines(value).flat_map(forms::escaped).collect();
+                lines.append(&mut whole);
+                long.extend(
+                    lines.iter().flat_map(|form| long_lines(form)).map(|form| Secret::new(form, name)),
+                );
+            }
+            short.extend(whole.into_iter().map(|form| (form, format!("${{{name}}}"))));
+        }
+        long.sort_by_key(|it| Reverse(it.value.len()));
+        short.sort_by_key(|(value, _)| Reverse(value.len()));
+        let parts = long.iter().flat_map(|it| [&it.start, end_of(&it.value)]);
+        let parts = AhoCorasick::builder()
+            .kind(Some(AhoCorasickKind::NoncontiguousNFA))
+            .build(parts.chain(short.iter().map(|(value, _)| value.as_str())))
+            .expect("the secrets must have less than 2 GiB");
+        Self { long, short, parts }
     }
-    // A URL can contain the value of another variable.
-    secrets.sort_by_key(|it| Reverse(it.value.len()));
-    Mask(Some(Arc::new(move |text| {
-        let whole = secrets.iter().fold(text.to_owned(), |text, it| text.replace(&it.value, &it.name));
-        let long = secrets
-            .iter()
-            .fold(whole, |text, it| replace_ends(&replace_starts(&text, it), &it.value, &it.name));
-        short.iter().fold(long, |text, (value, name)| replace_short(&text, value, name))
-    })))
+
+    /// The text without the values.
+    pub fn apply(&self, text: &str) -> String {
+        let found: BTreeSet<usize> =
+            self.parts.find_overlapping_iter(text).map(|it| it.pattern().as_usize()).collect();
+        let first_short = 2 * self.long.len();
+        let long = || found.range(..first_short).map(|index| &self.long[index / 2]);
+        let whole = long().fold(text.to_owned(), |text, it| text.replace(&it.value, &it.name));
+        let cut =
+            long().fold(whole, |text, it| replace_ends(&replace_starts(&text, it), &it.value, &it.name));
+        let short = found.range(first_short..).map(|index| &self.short[index - first_short]);
+        short.fold(cut, |text, (value, name)| replace_short(&text, value, name))
+    }
 }
 
-/// A line as programs print it: unchanged, in JSON with and without other characters than ASCII, in Python's `repr`, in a
-/// URL, in XML, and after the word splitting of a shell.
-fn forms(line: &str) -> BTreeSet<String> {
-    let quoted = serde_json::Value::from(line).to_string();
-    let json = &quoted[1..quoted.len() - 1];
-    let escape = |unit: u16| match u8::try_from(unit) {
-        Ok(byte) if byte.is_ascii() => char::from(byte).to_string(),
-        _ => format!("\\u{unit:04x}"),
-    };
-    let of_python = line.replace('\\', r"\\").replace('\t', r"\t");
-    let of_xml = line.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;");
-    BTreeSet::from([
-        of_xml,
-        line.to_owned(),
-        json.to_owned(),
-        json.encode_utf16().map(escape).collect(),
-        of_python.replace('\'', r"\'"),
-        of_python,
-        utf8_percent_encode(line, RESERVED).to_string(),
-        line.split_whitespace().collect::<Vec<_>>().join(" "),
-    ])
+impl fmt::Debug for Mask {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Mask").finish_non_exhaustive()
+    }
 }
 
 impl Secret {
@@ -101,7 +110,7 @@ fn replace_starts(mut text: &str, Secret { value, name, start }: &Secret) -> Str
 
 /// Replaces the end of `value` where its beginning was cut off.
 fn replace_ends(text: &str, value: &str, name: &str) -> String {
-    let end = &value[value.char_indices().nth_back(CHARS_MIN - 1).map_or(0, |(at, _)| at)..];
+    let end = end_of(value);
     let mut result = String::new();
     for part in text.split_inclusive(end) {
         let before = &part[..part.len() - common_bytes(part.chars().rev(), value.chars().rev())];
@@ -110,6 +119,11 @@ fn replace_ends(text: &str, value: &str, name: &str) -> String {
         result.extend(if is_cut { [before, name] } else { [part, ""] });
     }
     result
+}
+
+/// The shortest end of a long value that is masked if the rest is cut off.
+fn end_of(value: &str) -> &str {
+    &value[value.char_indices().nth_back(CHARS_MIN - 1).map_or(0, |(at, _)| at)..]
 }
 
 /// Replaces a short `value`. A number or a very short word can be a part of another one, so it counts only as a whole word.
@@ -135,8 +149,6 @@ fn common_bytes(one: impl Iterator<Item = char>, other: impl Iterator<Item = cha
 }
 
 const WORD_CHARS_MIN: usize = 6;
-/// The characters that a part of a URL must encode.
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const PATH_PARTS_MAX: usize = 32;
 
 #[cfg(test)]
@@ -150,7 +162,7 @@ mod tests {
             ("one\ntwelve\"chärs", "PEM"),
             (r#"it's  a \ "phrase""#, "PHRASE"),
         ];
-        let mask = super::mask_of(&values.map(|(value, name)| (value.to_owned(), name.to_owned())).into());
+        let mask = super::Mask::new(&values.map(|(value, name)| (value.to_owned(), name.to_owned())).into());
         for (text, expected) in [
             (
                 "no pg://app:tulip-harbour@db/shop, tulip-harbour, élevenchars",
@@ -205,8 +217,25 @@ mod tests {
             for (name, value) in variables {
                 crate::add_value(&mut names, name, value);
             }
-            let mask = super::mask_of(&names);
+            let mask = super::Mask::new(&names);
             assert_eq!([mask.apply(text), mask.apply(expected)], [expected; 2], "{variables:?}");
+        }
+    }
+
+    #[test]
+    fn a_value_is_replaced_in_base64_at_each_alignment() {
+        use base64::Engine as _;
+        use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+
+        for password in ["hunter2", "tulip?>~harbour"] {
+            let mask = super::Mask::new(&[(password.to_owned(), "PW".to_owned())].into());
+            for (user, end) in [("", ""), ("a:", "\n"), ("app:", ""), ("ab:", ":x")] {
+                for engine in [STANDARD, URL_SAFE] {
+                    let masked = mask.apply(&engine.encode(format!("{user}{password}{end}")));
+                    let rest = masked.replace("${PW}", "").replace('=', "");
+                    assert!(rest.len() <= (user.len() + end.len()) * 8 / 6 + 3, "{masked}");
+                }
+            }
         }
     }
 
@@ -221,7 +250,7 @@ mod tests {
             (format!("{path}:tulip"), true),
             ("/mAdEuP7Qw3xZk9Lr2Vb+Tn5Yc8".to_owned(), true),
         ] {
-            let mask = super::mask_of(&[(value.clone(), "NAME".to_owned())].into());
+            let mask = super::Mask::new(&[(value.clone(), "NAME".to_owned())].into());
             assert_eq!(mask.apply(&value), if is_masked { "${NAME}" } else { &value });
             assert_eq!(mask.apply(&path), path);
         }
