@@ -22,16 +22,20 @@ pub enum Error {
     },
     /// The disk is full or has failed, or a file is corrupt. No confirmed command is lost. If the cause is temporary,
     /// open the node again. Otherwise, replace the node.
-    #[error("cannot use {}", path.display())]
+    #[error(
+        "cannot use {} (if the disk is full, free some space and start the node again; if a file is corrupt or \
+         missing, remove this member, and add a node with a new id and an empty directory)",
+        path.display()
+    )]
     Storage {
         /// The file or directory, relative to the providers' root.
         path: PathBuf,
         /// The error of the disk, or the kind of corruption.
         source: Cause,
     },
-    /// The node's directory was erased, or is an old copy. The node must not vote under its id, so replace it.
+    /// The node's directory was erased. The node must not vote under its id, so replace it.
     #[error(
-        "the directory of node {id} was erased or is an old copy, so the node must not vote: remove member {id}, and add \
+        "the directory of node {id} was erased, so the node must not vote: remove member {id}, and add \
          this node with a new id and an empty directory"
     )]
     LostDirectory {
@@ -46,13 +50,36 @@ pub enum Error {
         /// The id of this node.
         id: u64,
     },
-    /// The [`Machine`](crate::Machine) does not restore its snapshot, or has made a part that is too large.
+    /// The [`Machine`](crate::Machine) does not restore its snapshot.
     #[error("the state machine failed on the snapshot at entry {index}")]
     Machine {
         /// The last entry that the snapshot covers.
         index: u64,
         /// The machine's error.
         source: Cause,
+    },
+    /// The state of this node differs from that of a majority, or no majority has equal states. A node that a majority
+    /// contradicts does not open again.
+    #[error(
+        "the state of node {id} differs from that of its peers at entry {index}: make `apply` deterministic, let \
+         `snapshot` return the whole state, and raise `Machine::VERSION` with each change of either; then replace \
+         this node, or restore the cluster if all nodes have stopped"
+    )]
+    Diverged {
+        /// The id of this node.
+        id: u64,
+        /// The entry after which the states were compared.
+        index: u64,
+    },
+    /// All members have run a later [`Machine::VERSION`](crate::Machine::VERSION) than this node has.
+    #[error(
+        "the cluster needs version {needed} of the state machine, but this node has {version}: upgrade it"
+    )]
+    Outdated {
+        /// The version of this node's machine.
+        version: u32,
+        /// The version of the cluster.
+        needed: u32,
     },
     /// The log has an entry of a later release.
     #[error("entry {index} needs a later release of samestep-replica: upgrade this node")]
@@ -76,6 +103,16 @@ impl Error {
         Self::Storage { path: path.into(), source: source.into().into() }
     }
 
+    /// The cause of a failed backup or restore, to which the advice for a node's own files does not apply.
+    pub(crate) fn causes(&self) -> String {
+        let first: &dyn std::error::Error = match self {
+            Self::Storage { source, .. } => source,
+            other => other,
+        };
+        let causes = std::iter::successors(Some(first), |error| (*error).source());
+        causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+    }
+
     /// An error of the store for Raft, without the wrappers of raft-rs, which hide its causes.
     pub(crate) fn log(path: impl Into<PathBuf>, error: raft::Error) -> Self {
         match error {
@@ -89,15 +126,19 @@ impl Error {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
-    /// This node does not lead, reaches no leader, or has stopped. Call the leader, or try again soon.
+    /// This node reaches no leader. Try again soon, or call another node.
     #[error("this node cannot serve the call: {}", advice(.leader.as_deref()))]
     Refused {
         /// The leader's address for its peers, if this node knows a leader.
         leader: Option<String>,
     },
-    /// The node has lost its leadership or has stopped, while the call was in its log. A retry may apply a command twice.
-    #[error("the node lost its leadership or stopped during the call, which may have taken effect")]
+    /// The node has sent the call to a leader, and has then stopped, lost its majority, or installed a snapshot. A retry
+    /// may apply a command twice.
+    #[error("the node stopped or lost contact with its cluster during the call, which may have taken effect")]
     Unknown,
+    /// The node has stopped for good. [`Replica::stopped`](crate::Replica::stopped) returns the reason.
+    #[error("the node has stopped: call another node")]
+    Stopped,
     /// 65,536 calls or 64 MiB of commands are in flight, or so is another change of membership. Try again soon.
     #[error("the node has too many calls in flight: try again soon")]
     Busy,
@@ -109,11 +150,11 @@ pub enum CallError {
 fn advice(leader: Option<&str>) -> String {
     leader.map_or_else(
         || "it knows no leader, so try again soon".into(),
-        |at| format!("ask the leader at {at}"),
+        |at| format!("it has no contact with the leader at {at}, so try again soon"),
     )
 }
 
-/// A [`Watch`](crate::Watch) has no next event.
+/// A [`Watch`](crate::Watch) or a [`Follower`](crate::Follower) has no next event.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WatchError {
@@ -133,4 +174,11 @@ pub enum WatchError {
     /// The watch has expired or was cancelled, or its token is not from this cluster and topic. Start a new one.
     #[error("the watch has expired, or its token is not from this cluster and topic: start a new watch")]
     Gone,
+    /// A follower has fallen more than [`Options::watch_bytes_max`](crate::Options::watch_bytes_max) behind, or its node
+    /// has installed a snapshot. It has ended, so follow again.
+    #[error("the follower has fallen too far behind, and has missed events: follow again")]
+    Lagged,
+    /// The node of a follower has stopped, or the runtime of a watch has ended.
+    #[error("the node or the runtime has stopped")]
+    Stopped,
 }

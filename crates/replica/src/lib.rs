@@ -3,9 +3,10 @@
 //! | Entry point | Purpose |
 //! |---|---|
 //! | [`Machine`] | your state: `apply`, `snapshot` and `restore` |
-//! | [`Replica`] | one node: `propose`, `read`, `watch`, and changes of membership |
-//! | [`Options`] | its id, its addresses and the cluster's secret |
-//! | [`Watch`] | the events of a topic, in any process |
+//! | [`Options`] | a node's id, its addresses and the cluster's secret |
+//! | [`Replica`] | one node, for the tasks of its thread: `propose`, `read`, `follow`, `backup`, and changes of membership |
+//! | [`Handle`] | the same calls for any thread, such as the handlers of axum |
+//! | [`Watch`] | the events of a topic, in any process and across its restarts |
 //!
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
@@ -13,11 +14,12 @@
 // Values that all modules share.
 mod entropy;
 mod error;
+mod follow;
+mod intake;
 mod machine;
 mod members;
 mod metrics;
 mod options;
-mod queue;
 mod records;
 
 /// Raft, the replicated state and the calls in flight, without I/O.
@@ -26,22 +28,24 @@ mod consensus;
 /// The files of a node.
 mod disk;
 
-/// Authenticated connections.
+/// Encrypted connections.
 mod net;
 
 /// The tasks that connect the core to the disk and the network.
 mod node;
 
-mod replica;
-mod watch;
+/// The types that a program calls.
+mod api;
 
+pub use api::handle::Handle;
+pub use api::replica::Replica;
+pub use api::watch::Watch;
 pub use error::{CallError, Error, WatchError};
+pub use follow::{Event, Follower};
 pub use machine::{Events, Machine};
 pub use members::Member;
-pub use metrics::Metrics;
+pub use metrics::{Metrics, Progress};
 pub use options::Options;
-pub use replica::Replica;
-pub use watch::Watch;
 
 /// The parts of a node, for the tests of this repository.
 #[doc(hidden)]

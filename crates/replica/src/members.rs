@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// A node of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Member {
     /// The id of [`Options::new`](crate::Options::new).
     pub id: u64,
@@ -14,6 +15,14 @@ pub struct Member {
     pub address: String,
     /// Whether it votes. A new member votes after it has caught up.
     pub is_voter: bool,
+}
+
+/// A member as the log stores it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Seat {
+    pub(crate) id: u64,
+    pub(crate) address: String,
+    pub(crate) is_voter: bool,
     /// The random identity of its directory. An erased directory gets another one.
     pub(crate) directory: u128,
 }
@@ -21,7 +30,7 @@ pub struct Member {
 /// The membership after some entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Members {
-    pub(crate) current: BTreeMap<u64, Member>,
+    pub(crate) current: BTreeMap<u64, Seat>,
     /// No id is used twice.
     pub(crate) removed: BTreeSet<u64>,
 }
@@ -29,15 +38,35 @@ pub struct Members {
 impl Members {
     /// The first voters, by their ids, addresses and directories.
     pub fn founders(founders: impl IntoIterator<Item = (u64, String, u128)>) -> Self {
-        let member = |(id, address, directory)| (id, Member { id, address, is_voter: true, directory });
-        Self { current: founders.into_iter().map(member).collect(), removed: BTreeSet::new() }
+        let seat = |(id, address, directory)| (id, Seat { id, address, is_voter: true, directory });
+        Self { current: founders.into_iter().map(seat).collect(), removed: BTreeSet::new() }
     }
 
-    pub(crate) fn ids(&self, are_voters: bool) -> impl Iterator<Item = u64> {
-        self.current.values().filter(move |member| member.is_voter == are_voters).map(|member| member.id)
+    pub(crate) fn voters(&self) -> impl Iterator<Item = u64> {
+        self.current.values().filter(|seat| seat.is_voter).map(|seat| seat.id)
+    }
+
+    pub(crate) fn learners(&self) -> impl Iterator<Item = u64> {
+        self.current.values().filter(|seat| !seat.is_voter).map(|seat| seat.id)
+    }
+
+    /// Whether `holds` for a majority of the voters.
+    pub(crate) fn has_majority(&self, holds: impl Fn(u64) -> bool) -> bool {
+        2 * self.voters().filter(|id| holds(*id)).count() > self.voters().count()
     }
 
     pub(crate) fn to_conf_state(&self) -> ConfState {
-        ConfState::from((self.ids(true), self.ids(false)))
+        ConfState::from((self.voters(), self.learners()))
     }
+
+    pub(crate) fn to_list(&self) -> Vec<Member> {
+        let member =
+            |seat: &Seat| Member { id: seat.id, address: seat.address.clone(), is_voter: seat.is_voter };
+        self.current.values().map(member).collect()
+    }
+}
+
+/// The number of failures that a cluster of `voters` survives.
+pub(crate) fn tolerance(voters: usize) -> usize {
+    voters.saturating_sub(1) / 2
 }

@@ -1,40 +1,57 @@
 //! The settings of a node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use samestep_emission::Limits;
+use samestep_provider_traits::Providers;
 
 use crate::error::Error;
 
-/// The settings of one node. Give each start of a node the same id, founders and directory.
+/// The settings of one node. Give each start of a node the same id and directory.
 #[derive(Clone)]
 pub struct Options {
     pub(crate) id: u64,
     pub(crate) listen: String,
-    pub(crate) secret: Vec<u8>,
+    /// The node calls with the first one, if the peer accepts that.
+    pub(crate) secrets: Vec<Vec<u8>>,
+    pub(crate) watch_secrets: Vec<Vec<u8>>,
     pub(crate) founders: Vec<(u64, String)>,
+    addresses: BTreeMap<u64, String>,
+    pub(crate) restore_from: Option<PathBuf>,
     pub(crate) dir: PathBuf,
     pub(crate) election_timeout: Duration,
     pub(crate) snapshot_bytes: u64,
+    /// Only in a simulation: the node replaces a small machine with its restored snapshot after this many entries.
+    pub(crate) restore_entries: u64,
     pub(crate) watch_bytes_max: u64,
     pub(crate) watch_expiry: Duration,
 }
 
 impl Options {
     /// Creates the options of the node `id`, from 1, which listens for its peers and watchers on `listen`, such as
-    /// `0.0.0.0:7000`. All nodes and watchers of a cluster share `secret`, of at least 16 random bytes.
+    /// `0.0.0.0:7000`. All nodes of a cluster share `secret`, of at least 16 random bytes.
+    ///
+    /// ```
+    /// # use samestep_replica::Options;
+    /// let founders = [(1, "db-1:7000"), (2, "db-2:7000"), (3, "db-3:7000")];
+    /// let options = Options::new(2, "0.0.0.0:7000", "use 16 random bytes or more").founders(founders);
+    /// ```
     pub fn new(id: u64, listen: impl Into<String>, secret: impl AsRef<[u8]>) -> Self {
         Self {
             id,
             listen: listen.into(),
-            secret: secret.as_ref().to_vec(),
+            secrets: vec![secret.as_ref().to_vec()],
+            watch_secrets: Vec::new(),
             founders: Vec::new(),
+            addresses: BTreeMap::new(),
+            restore_from: None,
             dir: "replica".into(),
             election_timeout: Duration::from_millis(500),
-            snapshot_bytes: 64 << 20,
+            snapshot_bytes: SNAPSHOT_BYTES,
+            restore_entries: 0,
             watch_bytes_max: 64 << 20,
             watch_expiry: Duration::from_secs(600),
         }
@@ -42,10 +59,48 @@ impl Options {
 
     /// Sets the ids and addresses of the first members, among them this node. Default: none, so the node waits for
     /// [`Replica::add_member`](crate::Replica::add_member). The cluster begins once all founders run with the same list.
+    ///
+    /// Founders with empty directories begin a new cluster. So no member may have this option once the cluster could
+    /// survive the loss of all founders: restart a sole founder without it before you add the third member.
     #[must_use]
     pub fn founders(mut self, founders: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
         self.founders = founders.into_iter().map(|(id, address)| (id, address.into())).collect();
         self.founders.sort();
+        self
+    }
+
+    /// Sets new addresses of members, which may include this node. Default: those of [`Self::founders`]. The node tries
+    /// them besides the stored ones. The leader stores the address that a member has for itself, once it works.
+    #[must_use]
+    pub fn addresses(mut self, addresses: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
+        self.addresses = addresses.into_iter().map(|(id, address)| (id, address.into())).collect();
+        self
+    }
+
+    /// Begins the new cluster with the state in `path`, which is relative to the providers' root. It is a file of
+    /// [`Replica::backup`](crate::Replica::backup), or the directory of a node that has stopped. Default: an empty state.
+    ///
+    /// Give it to at least one founder, and give all founders empty directories. The new cluster refuses the old nodes
+    /// and tokens. Later starts ignore the option.
+    #[must_use]
+    pub fn restore_from(mut self, path: impl Into<PathBuf>) -> Self {
+        self.restore_from = Some(path.into());
+        self
+    }
+
+    /// Adds a secret that the node accepts, and that it tries on peers that refuse its own. Default: none. To rotate the
+    /// secret, restart each node with the new one and with the old one here. Then restart each without the old one.
+    #[must_use]
+    pub fn also_accept(mut self, secret: impl AsRef<[u8]>) -> Self {
+        self.secrets.push(secret.as_ref().to_vec());
+        self
+    }
+
+    /// Adds a secret of at least 16 random bytes, which allows a [`Watch`](crate::Watch) of any topic and nothing else.
+    /// Default: none, so watchers need the secret of the nodes.
+    #[must_use]
+    pub fn watch_secret(mut self, secret: impl AsRef<[u8]>) -> Self {
+        self.watch_secrets.push(secret.as_ref().to_vec());
         self
     }
 
@@ -57,7 +112,7 @@ impl Options {
     }
 
     /// Sets the time without a leader after which a node calls an election; it waits up to twice as long. Default:
-    /// 500 ms. Range: 10 ms to 1 min. Below ten round trips or a few syncs, leaders change without need.
+    /// 500 ms. Range: 10 ms to 1 min. Below one and a half round trips, leaders change without need.
     #[must_use]
     pub const fn election_timeout(mut self, timeout: Duration) -> Self {
         self.election_timeout = timeout;
@@ -66,7 +121,8 @@ impl Options {
 
     /// Sets the growth of the log after which the node makes a snapshot. The log also grows by at least half of the last
     /// snapshot. Default: 64 MiB. Range: at least 1. The log keeps up to twice as much. With less, a follower that lags needs a
-    /// snapshot sooner. With more, a start takes longer, and holds that many bytes in memory.
+    /// snapshot sooner. With more, a start takes longer, and holds that many bytes in memory. In some runs of a
+    /// simulation, the seed replaces the default with a few kilobytes.
     #[must_use]
     pub const fn snapshot_bytes(mut self, bytes: u64) -> Self {
         self.snapshot_bytes = bytes;
@@ -76,6 +132,7 @@ impl Options {
     /// Sets the bytes of events that may wait for one watch, where each event counts at least 256. Default: 64 MiB.
     /// Range: 1 KiB to 1 GiB. All watches together may have twice as much, in the memory of each node. Beyond a limit,
     /// the slowest watch gets [`WatchError::Lost`](crate::WatchError::Lost). The leader's value applies to all nodes.
+    /// A node's own value limits its [followers](crate::Follower) in the same way.
     #[must_use]
     pub const fn watch_bytes_max(mut self, bytes: u64) -> Self {
         self.watch_bytes_max = bytes;
@@ -95,7 +152,22 @@ impl Options {
         let addresses: BTreeSet<&String> = self.founders.iter().map(|(_, address)| address).collect();
         let rules = [
             (self.id > 0 && !ids.contains(&0), "the id of a node must be at least 1"),
-            (self.secret.len() >= 16, "the secret must have at least 16 bytes"),
+            (
+                self.secrets.iter().chain(&self.watch_secrets).all(|secret| secret.len() >= 16),
+                "each secret must have at least 16 bytes",
+            ),
+            (
+                self.watch_secrets.iter().all(|secret| !self.secrets.contains(secret)),
+                "the secret of the watchers must differ from that of the nodes",
+            ),
+            (
+                self.restore_from.is_none() || !ids.is_empty(),
+                "restore_from begins a new cluster, so it needs the founders of that cluster",
+            ),
+            (
+                self.restore_from.as_ref() != Some(&self.dir),
+                "restore_from names this node's own directory: rename that, so that the node starts with an empty one",
+            ),
             (
                 ids.is_empty() || ids.contains(&self.id),
                 "this node is not among the founders: add it to the list, or give it no founders if it joins later",
@@ -118,7 +190,23 @@ impl Options {
         if let Some((_, rule)) = rules.into_iter().find(|(holds, _)| !holds) {
             return Err(Error::Options(rule.into()));
         }
-        addresses.into_iter().try_for_each(|address| check_address(address)).map_err(Error::Options)
+        let mut addresses = addresses.into_iter().chain(self.addresses.values());
+        addresses.try_for_each(|address| check_address(address)).map_err(Error::Options)
+    }
+
+    /// Lets a simulation choose early snapshots and restores, which a short test would otherwise never reach.
+    pub(crate) fn vary(mut self, world: &impl Providers) -> Self {
+        if self.snapshot_bytes == SNAPSHOT_BYTES {
+            self.snapshot_bytes = world.setting("replica snapshot_bytes", SNAPSHOT_BYTES, 500..16_000);
+        }
+        self.restore_entries = world.setting("replica entries between restores", 0, 1..32);
+        self
+    }
+
+    /// The address that the operator has given for the member `id`.
+    pub(crate) fn address(&self, id: u64) -> Option<&String> {
+        let founder = self.founders.iter().find(|(founder, _)| *founder == id);
+        self.addresses.get(&id).or(founder.map(|(_, address)| address))
     }
 
     pub(crate) fn tick(&self) -> Duration {
@@ -156,6 +244,7 @@ pub(crate) fn check_address(address: &str) -> Result<(), String> {
     Err(format!("{address:?} is no address of a member: write its host and port, such as db-1:7000"))
 }
 
+const SNAPSHOT_BYTES: u64 = 64 << 20;
 /// The election timeout, in ticks.
 pub(crate) const ELECTION_TICKS: u8 = 10;
 /// The memory that a pending event counts at least.

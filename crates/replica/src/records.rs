@@ -1,5 +1,6 @@
 //! A sequence of records, each after its length in four little-endian bytes. Frames and snapshot blocks contain one.
 
+use bytes::{Buf, Bytes};
 use serde::Serialize;
 
 /// Appends the record that `write` appends.
@@ -19,10 +20,17 @@ pub(crate) fn take<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(record)
 }
 
+/// Like [`take`], for a record that shares the buffer of `rest`.
+pub(crate) fn take_shared(rest: &mut Bytes) -> Option<Bytes> {
+    let len = take(&mut &rest[..])?.len();
+    rest.advance(HEADER_BYTES);
+    Some(rest.split_to(len))
+}
+
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     postcard::to_stdvec(value).expect("a vector must accept all bytes")
 }
 
 pub(crate) const HEADER_BYTES: usize = 4;
-/// Maximum length of a frame's body, and of a snapshot's block. It has room for a full queue and one more record.
+/// Maximum length of a frame's body, and of a snapshot's block.
 pub(crate) const SEQUENCE_BYTES_MAX: usize = 16 << 20;

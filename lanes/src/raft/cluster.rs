@@ -1,6 +1,6 @@
 //! Nodes in memory on one bus, each with its own disk.
 
-use samestep_emission::{Outbox, Relay, RelayOptions};
+use samestep_emission::{Outbox, Relay};
 use samestep_lanes_emission::Rng;
 use samestep_memory_providers::{MemoryStorageProvider, MemoryWorld};
 use samestep_replay_traits::{LaneError, Seed};
@@ -82,12 +82,6 @@ impl Cluster {
         let host = &mut self.hosts[slot(id)];
         let (Some(world), Some(node)) = (&host.world, &mut host.node) else { return Ok(()) };
         self.bus.send(node.persist(world)?, self.tick);
-        // The bus of the clients loses deliveries, so the relay must resend them sooner than on TCP.
-        let is_new = !node.core.serves();
-        if let Some((relay, _)) = node.core.relay().filter(|_| is_new) {
-            *relay =
-                Relay::new(relay.term(), RelayOptions::default().resend_ticks_min(20).resend_ticks_max(80))?;
-        }
         Ok(())
     }
 
@@ -157,6 +151,10 @@ impl Cluster {
 
     pub(super) fn node(&mut self, id: u64) -> Option<&mut MemoryCore> {
         self.hosts[slot(id)].node.as_mut().map(|node| &mut node.core)
+    }
+
+    pub(super) fn relay(&mut self, id: u64) -> Option<(&mut Relay, &mut Outbox)> {
+        self.hosts[slot(id)].node.as_mut()?.relay()
     }
 
     pub(super) fn outbox(&self, id: u64) -> Option<&Outbox> {

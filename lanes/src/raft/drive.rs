@@ -189,8 +189,7 @@ impl Drive {
         let next = next.into_iter().find(|&id| self.cluster.node(id).is_some_and(|node| node.serves()));
         self.client_at = next;
         self.progress_at = tick;
-        let Some(node) = next.and_then(|id| self.cluster.node(id)) else { return Ok(()) };
-        let Some((relay, outbox)) = node.relay() else { return Ok(()) };
+        let Some((relay, outbox)) = next.and_then(|id| self.cluster.relay(id)) else { return Ok(()) };
         let answer = relay.handle_reconnect(outbox, &self.client.receiver.request(), Tick::new(tick))?;
         let term = relay.term();
         self.client.receiver.handle_answer(answer, term);
@@ -205,8 +204,7 @@ impl Drive {
         let tick = Tick::new(self.cluster.tick);
         loop {
             // The node is looked up each time, because a fault may have stopped it.
-            let Some(node) = self.cluster.node(id) else { return Ok(()) };
-            let Some((relay, outbox)) = node.relay() else { return Ok(()) };
+            let Some((relay, outbox)) = self.cluster.relay(id) else { return Ok(()) };
             let Some(output) = relay.poll(outbox, tick) else { return Ok(()) };
             let Output::Deliver(delivery) = output else {
                 return Err(LaneError::failed(format!("expected a delivery, not {output:?}")));
@@ -237,10 +235,11 @@ impl Drive {
             return;
         }
         let subscription = self.client.receiver.request().subscription;
-        let Some(node) = self.cluster.node(id) else { return };
-        let Some((relay, outbox)) = node.relay() else { return };
+        let Some((relay, outbox)) = self.cluster.relay(id) else { return };
         // If the node no longer leads, the acknowledgement is lost.
-        if let Ok(Some(change)) = relay.handle_ack(outbox, subscription, through) {
+        if let Ok(Some(change)) = relay.handle_ack(outbox, subscription, through)
+            && let Some(node) = self.cluster.node(id)
+        {
             let _lost = node.propose_change(&change);
         }
     }

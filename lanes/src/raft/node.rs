@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use raft::eraftpb::{Message, MessageType};
+use samestep_emission::{Outbox, Relay, RelayOptions};
 use samestep_memory_providers::{MemoryStorageProvider, MemoryWorld};
 use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider};
 use samestep_replay_traits::LaneError;
@@ -17,6 +18,8 @@ pub(super) struct Node {
     directory: Directory<MemoryStorageProvider>,
     /// The snapshots that have arrived, and are not on the disk yet.
     received: Vec<Message>,
+    /// That of the last term in which this node has served.
+    relay: Option<Relay>,
 }
 
 impl Node {
@@ -35,8 +38,18 @@ impl Node {
                 let founders = Members::founders((1..=nodes).map(|id| (id, String::new(), 0)));
                 core.handle_founded(&directory.save(Image::first::<Orders>(founders)).await?.0);
             }
-            Ok(Self { core, directory, received: Vec::new() })
+            Ok(Self { core, directory, received: Vec::new(), relay: None })
         })
+    }
+
+    /// The relay and the outbox, while this node serves. The lanes deliver the events themselves.
+    pub(super) fn relay(&mut self) -> Option<(&mut Relay, &mut Outbox)> {
+        let term = self.core.serves().then(|| self.core.outbox().leader_epoch().term)?;
+        self.relay.take_if(|relay| relay.term() != term);
+        // The bus of the clients loses deliveries, so the relay must resend them soon.
+        let options = RelayOptions::default().resend_ticks_min(20).resend_ticks_max(80);
+        let new = || Relay::new(term, options).expect("the options must be in range");
+        Some((self.relay.get_or_insert_with(new), self.core.outbox_mut()))
     }
 
     pub(super) fn step(&mut self, message: Message) -> Result<(), Error> {
@@ -82,7 +95,7 @@ impl Node {
                 read?;
                 message.mut_snapshot().data = bytes.into();
                 // If the snapshot is lost, the leader notices it by the follower's rejections.
-                core.handle_snapshot_sent(message.to, true);
+                core.handle_snapshot_sent(message.to, message.term, true);
             }
             Ok(messages)
         })

@@ -64,7 +64,7 @@ fn torn_tail(_: &LaneContext, transcript: &mut Transcript, step: u64) -> Result<
             settle(&world, &mut node, &mut states)?;
         }
     }
-    if let Some((relay, outbox)) = node.core.relay() {
+    if let Some((relay, outbox)) = node.relay() {
         client.connect(relay, outbox, Tick::new(0))?;
         deliver_due(relay, outbox, Tick::new(0), |delivery| {
             client.receive(delivery);

@@ -124,6 +124,7 @@ const ASSEMBLED: &[(&str, &str)] = &[
     ("outbox", "wal"),
     ("replica", "emission"),
     ("replica", "local-sync"),
+    ("replica", "tokio-providers"),
     ("replica", "wal"),
     ("workloads", "guest"),
     ("workloads", "oracle"),

@@ -240,6 +240,13 @@ impl Subscription {
         if seq == self.floor { Some(self.floor_epoch) } else { self.event(seq).map(|event| event.epoch) }
     }
 
+    /// Only for samestep-replica, which has tokens of its own: the hash of the log's history at the event at `seq`.
+    #[doc(hidden)]
+    #[inline]
+    pub fn history_hash(&self, seq: Seq) -> Option<u64> {
+        self.history_at(seq).map(|history| history.0)
+    }
+
     /// The history of the log at the event at `seq`. Known from the floor on.
     #[inline]
     pub(crate) fn history_at(&self, seq: Seq) -> Option<History> {

@@ -47,6 +47,12 @@ impl ResumeToken {
         Self { subscription, fingerprint, term: Term::default(), position, history: History::UNKNOWN }
     }
 
+    /// Only for samestep-replica, which has tokens of its own: the hash of the log's history, or 0 if it is unknown.
+    #[doc(hidden)]
+    pub fn history_hash(self) -> u64 {
+        self.history.0
+    }
+
     /// The client's subscription.
     pub fn subscription(self) -> SubscriptionId {
         self.subscription

@@ -1,139 +1,209 @@
-//! Proposals, from their call to the entry that answers them.
+//! This node's groups of commands, from the intake to the entry that answers them.
+//!
+//! A group is bound to the term in which it is sent. The leader of that term takes the groups of a node once and in
+//! order, and no other leader takes them. So if the node applies an entry of a later term first, the group is lost for
+//! good, and the node sends it again.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
-use futures_channel::oneshot;
+use bytes::Bytes;
 use raft::eraftpb::{Entry, Message, MessageType};
-use samestep_emission::Change;
 use samestep_provider_traits::StorageProvider;
 
-use super::{CALL_TICKS, CALLS_MAX, Core, state};
-use crate::error::CallError;
+use super::{Core, TIMEOUT, state};
+use crate::error::{CallError, WatchError};
+use crate::intake::{Callers, Group, Intake};
 use crate::machine::Machine;
 
-/// Gets the reply to a command, or `None` for another entry. If it is dropped, the outcome is unknown.
-pub(super) type Caller<R> = oneshot::Sender<Result<Option<R>, CallError>>;
-type Outcome<R> = oneshot::Receiver<Result<Option<R>, CallError>>;
-
 pub(super) struct Calls<R> {
-    /// The entries that Raft gets together, after the current flush.
-    unsubmitted: Vec<(Entry, Caller<R>)>,
-    /// By index.
-    submitted: VecDeque<Submitted<R>>,
-    bytes: usize,
-    /// The last tick at which this node led.
-    led_at: u64,
-}
-
-struct Submitted<R> {
-    index: u64,
+    intake: Arc<Intake<R>>,
+    /// Oldest first, with consecutive numbers.
+    pending: VecDeque<Pending<R>>,
+    /// The number of pending groups that were sent in `term`.
+    sent: usize,
     term: u64,
-    bytes: usize,
-    caller: Caller<R>,
+    /// The number of the last group.
+    number: u64,
+    /// The connection to the leader has failed since the groups were sent.
+    pub(super) must_resend: bool,
+    /// The last term whose leader has found this node's log to match. Before that, a snapshot could cover a group.
+    pub(super) matched_term: u64,
+    /// The tick at which the machine has last advanced.
+    pub(super) applied_at: u64,
+    /// The last tick at which no command waited, and that at which the node had contact with a leader.
+    idle_at: u64,
+    led_at: u64,
+    /// The last tick at which the node had contact with a leader, and the machine advanced.
+    served_at: u64,
 }
 
-impl<R> Default for Calls<R> {
-    fn default() -> Self {
-        Self { unsubmitted: Vec::new(), submitted: VecDeque::new(), bytes: 0, led_at: 0 }
-    }
+struct Pending<R> {
+    number: u64,
+    data: Bytes,
+    callers: Callers<R>,
 }
 
 impl<R> Calls<R> {
-    pub(super) fn len(&self) -> usize {
-        self.unsubmitted.len() + self.submitted.len()
+    pub(super) fn new() -> Self {
+        Self {
+            intake: Arc::new(Intake::new()),
+            pending: VecDeque::new(),
+            sent: 0,
+            term: 0,
+            number: 0,
+            must_resend: false,
+            matched_term: 0,
+            applied_at: 0,
+            idle_at: 0,
+            led_at: 0,
+            served_at: 0,
+        }
     }
 }
 
 impl<M: Machine, S: StorageProvider> Core<M, S> {
-    pub(crate) fn propose(&mut self, command: &[u8]) -> Result<Outcome<M::Reply>, CallError> {
-        if command.len() > COMMAND_BYTES_MAX {
-            let problem = format!("the command has {} bytes, but may have at most 4 MiB", command.len());
-            return Err(CallError::Invalid(problem));
-        }
-        if self.calls.len() >= CALLS_MAX || self.calls.bytes + command.len() > CALL_BYTES_MAX {
-            return Err(CallError::Busy);
-        }
-        self.enqueue(state::command_entry(command))
+    pub(crate) fn intake(&self) -> &Arc<Intake<M::Reply>> {
+        &self.calls.intake
     }
 
-    /// Proposes a change of the outbox.
-    ///
-    /// # Errors
-    ///
-    /// [`CallError::Refused`] if this node does not lead.
-    pub fn propose_change(&mut self, change: &Change<'_>) -> Result<Outcome<M::Reply>, CallError> {
-        self.enqueue(state::outbox_entry(change))
+    /// Whether a group of this node waits for its commit.
+    pub(crate) fn has_sent_calls(&self) -> bool {
+        self.calls.sent > 0
     }
 
-    pub(super) fn check_leads(&self) -> Result<(), CallError> {
-        let leads = self.watchers.is_some() && self.raw.raft.lead_transferee.is_none();
-        if leads { Ok(()) } else { Err(self.refusal()) }
-    }
-
-    pub(super) fn enqueue(&mut self, entry: Entry) -> Result<Outcome<M::Reply>, CallError> {
-        self.check_leads()?;
-        let (caller, outcome) = oneshot::channel();
-        self.calls.bytes += entry.data.len();
-        self.calls.unsubmitted.push((entry, caller));
-        Ok(outcome)
-    }
-
-    /// Passes the waiting entries to Raft as one proposal, which is one message for each follower.
-    pub(super) fn submit(&mut self) {
-        if self.calls.unsubmitted.is_empty() {
-            return;
-        }
-        let first = self.raw.raft.raft_log.last_index() + 1;
-        if !self.append(self.calls.unsubmitted.iter().map(|(entry, _)| entry.clone()).collect()) {
-            return self.refuse_unsubmitted();
-        }
+    /// Whether new commands could leave now. Otherwise, they stay in the intake, where their groups grow.
+    pub(crate) fn can_send_calls(&self) -> bool {
         let term = self.raw.raft.term;
-        for (index, (entry, caller)) in (first..).zip(self.calls.unsubmitted.drain(..)) {
-            self.calls.submitted.push_back(Submitted { index, term, bytes: entry.data.len(), caller });
+        let has_leader = match self.leader {
+            Some(_) => !self.is_flushing(),
+            None => self.leader().is_some() && self.calls.matched_term == term && !self.is_restoring(),
+        };
+        has_leader && (self.calls.sent == 0 || self.calls.term == term)
+    }
+
+    /// Takes the commands of the intake.
+    pub(crate) fn seal_calls(&mut self) {
+        for Group { data, callers } in self.calls.intake.take() {
+            self.calls.number += 1;
+            let (number, origin) = (self.calls.number, self.incarnation);
+            self.calls.pending.push_back(Pending {
+                number,
+                data: state::seal_group(data, origin, number),
+                callers,
+            });
         }
     }
 
-    /// Returns `false` if Raft has dropped the entries.
-    pub(super) fn append(&mut self, entries: Vec<Entry>) -> bool {
-        let mut message = Message { from: self.options.id, entries: entries.into(), ..Message::default() };
-        message.set_msg_type(MessageType::MsgPropose);
-        // A follower would forward the message.
-        self.is_leader() && self.raw.raft.step(message).is_ok()
-    }
-
-    pub(super) fn refuse_unsubmitted(&mut self) {
-        for (entry, caller) in std::mem::take(&mut self.calls.unsubmitted) {
-            self.calls.bytes -= entry.data.len();
-            let _may_have_left = caller.send(Err(self.refusal()));
+    pub(super) fn send_calls(&mut self) {
+        if self.calls.sent < self.calls.pending.len() && self.can_send_calls() {
+            self.calls.term = self.raw.raft.term;
+            let first = std::mem::replace(&mut self.calls.sent, self.calls.pending.len());
+            self.send_groups(first);
         }
     }
 
-    /// The caller that has proposed `entry`. A call whose entry was replaced by that of a later leader is refused.
-    pub(super) fn take_caller(&mut self, entry: &Entry) -> Option<Caller<M::Reply>> {
-        while self.calls.submitted.front()?.index <= entry.index {
-            let call = self.calls.submitted.pop_front()?;
-            self.calls.bytes -= call.bytes;
-            if (call.index, call.term) == (entry.index, entry.term) {
-                return Some(call.caller);
-            }
-            // The outcome of an earlier index stays unknown, because a snapshot has covered it.
-            if call.index == entry.index {
-                let _may_have_left = call.caller.send(Err(self.refusal()));
-            }
-        }
-        None
+    /// The number of replies that callers on this node expect of `entry`.
+    pub(super) fn reply_count(&self, entry: &Entry) -> Option<usize> {
+        let first = self.calls.pending.front()?;
+        (state::group_id(entry)? == (self.incarnation, first.number)).then_some(first.callers.load.calls)
     }
 
-    /// A deposed leader may still learn the outcomes of its calls. If it does not in time, they are unknown.
-    pub(super) fn expire_calls(&mut self) {
-        if self.is_leader() {
+    pub(super) fn answer_calls(&mut self, entry: &Entry, replies: Option<Vec<Option<M::Reply>>>) {
+        // The calls may have expired while their entry was applied.
+        if let Some(replies) = replies.filter(|_| self.reply_count(entry).is_some()) {
+            let group = self.calls.pending.pop_front().expect("the group must be pending");
+            self.calls.sent -= 1;
+            self.calls.intake.answer(&group.callers, Ok(replies));
+        } else if entry.term > self.calls.term {
+            self.calls.sent = 0;
+        }
+    }
+
+    /// Ends the calls that were sent. Their entries may be in a snapshot, or may still commit.
+    pub(super) fn abandon_sent_calls(&mut self) {
+        for group in self.calls.pending.drain(..std::mem::take(&mut self.calls.sent)) {
+            self.calls.intake.answer(&group.callers, Err(CallError::Unknown));
+        }
+    }
+
+    /// Ends all calls. Those that cannot take effect get `refusal`.
+    pub(super) fn end_calls(&mut self, refusal: &CallError) {
+        self.abandon_sent_calls();
+        self.seal_calls();
+        for group in self.calls.pending.drain(..) {
+            self.calls.intake.answer(&group.callers, Err(refusal.clone()));
+        }
+    }
+
+    pub(super) fn tick_calls(&mut self) {
+        let is_current =
+            self.calls.term == self.raw.raft.term && self.leader.is_none() && self.leader().is_some();
+        if is_current && std::mem::take(&mut self.calls.must_resend) {
+            self.send_groups(0);
+        }
+        if self.has_leader_contact() {
             self.calls.led_at = self.ticks;
-        } else if self.ticks >= self.calls.led_at + CALL_TICKS {
-            self.calls = Calls::default();
+            self.calls.served_at = self.calls.served_at.max(self.calls.applied_at);
+        }
+        if self.calls.intake.in_flight() == 0 {
+            self.calls.idle_at = self.ticks;
+        } else if self.has_waited_too_long(self.calls.idle_at) {
+            self.end_calls(&self.refusal());
+            self.calls.idle_at = self.ticks;
+        }
+        self.feed.sweep();
+        let unled = self.ticks - self.calls.led_at;
+        if unled > 0
+            && unled.is_multiple_of(u64::try_from(5000 / self.options.tick().as_millis()).unwrap_or(0).max(1))
+        {
+            let cause = format!("node {}: it has no contact with a leader", self.options.id);
+            self.feed.fail(&WatchError::NoLeader { cause });
+        }
+    }
+
+    /// Whether a call that began at the tick `since` must end. It waits as long as the node advances. It waits for a
+    /// slow election too, but only briefly if the node has no contact with a leader or a majority.
+    pub(super) fn has_waited_too_long(&self, since: u64) -> bool {
+        let has_hope = self.takes_part()
+            && (self.has_leader_contact() || self.state.members.has_majority(|id| self.has_contact(id)));
+        self.ticks >= since.max(self.calls.served_at) + if has_hope { 60 * TIMEOUT } else { 3 * TIMEOUT }
+    }
+
+    /// Sends the groups from the offset `first` on.
+    fn send_groups(&mut self, first: usize) {
+        let oldest = self.calls.pending.front().map_or(0, |group| group.number);
+        for group in self.calls.pending.range(first..self.calls.sent) {
+            let entry = state::entry(group.data.clone());
+            if let Some(leader) = &mut self.leader {
+                leader.inbox.push(entry);
+                continue;
+            }
+            let mut message = Message {
+                from: self.options.id,
+                to: self.raw.raft.leader_id,
+                term: self.calls.term,
+                index: oldest,
+                entries: vec![entry].into(),
+                ..Message::default()
+            };
+            message.set_msg_type(MessageType::MsgPropose);
+            self.outgoing.push(message);
+        }
+    }
+
+    /// Takes the group of another node, if it is the next one. The message's index is the number of that node's oldest
+    /// pending group.
+    pub(super) fn handle_forwarded(&mut self, message: Message) {
+        let Some(leader) = self.leader.as_mut().filter(|leader| leader.term == message.term) else { return };
+        self.peers.entry(message.from).or_default().forwarded_at = Some(self.ticks);
+        for entry in message.entries {
+            let Some((origin, number)) = state::group_id(&entry) else { continue };
+            let next = leader.next_groups.entry(origin).or_default();
+            if number == message.index.max(*next) {
+                *next = number + 1;
+                leader.inbox.push(entry);
+            }
         }
     }
 }
-
-const COMMAND_BYTES_MAX: usize = 4 << 20;
-/// Maximum size of all commands in flight.
-const CALL_BYTES_MAX: usize = 64 << 20;

@@ -1,141 +1,233 @@
 //! Changes of membership, one node at a time, and the handover of the leadership.
 
-use futures_channel::oneshot;
 use protobuf::Message as _;
-use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType};
+use raft::eraftpb::{ConfChange, ConfChangeType, EntryType};
 use samestep_provider_traits::StorageProvider;
 
-use super::Core;
+use super::leader::Applied;
+use super::{Core, TIMEOUT, state};
 use crate::error::{CallError, Error};
 use crate::machine::Machine;
-use crate::members::Member;
-use crate::options::ELECTION_TICKS;
+use crate::members::{Seat, tolerance};
 use crate::records::encode;
 
-type Proposed<R> = Result<oneshot::Receiver<Result<Option<R>, CallError>>, CallError>;
+/// The attempt of a learner to reach the entry that was committed when the attempt began.
+pub(super) struct Round {
+    number: u64,
+    target: u64,
+    began_at: u64,
+}
 
 impl<M: Machine, S: StorageProvider> Core<M, S> {
-    /// Checks that a node may have this id and address. Returns whether it is a member already.
-    pub(crate) fn check_new_member(&self, id: u64, address: &str) -> Result<bool, CallError> {
+    /// Checks that a node may have this id and address. Returns the member with this id, if there is one.
+    pub(crate) fn check_member(&self, id: u64, address: &str) -> Result<Option<Seat>, CallError> {
         self.check_leads()?;
         let members = &self.state.members;
-        let problem =
-            match members.current.values().find(|member| member.id == id || member.address == address) {
-                Some(member) if member.id == id && member.address == address => return Ok(true),
-                Some(Member { id, address, .. }) => format!("member {id} is at {address}: remove it first"),
-                None if members.removed.contains(&id) => format!("member {id} was removed: use a new id"),
-                None => return Ok(false),
-            };
+        let problem = match members.current.values().find(|seat| seat.id != id && seat.address == address) {
+            Some(Seat { id, address, .. }) => format!("member {id} is at {address}: remove it first"),
+            None if members.removed.contains(&id) => format!("member {id} was removed: use a new id"),
+            None if members.current.contains_key(&id) => return Ok(members.current.get(&id).cloned()),
+            None => return self.check_growth().map(|()| None),
+        };
         Err(CallError::Invalid(problem))
     }
 
-    /// Adds a node without a vote. It gets one after it has caught up.
-    pub(crate) fn add_member(&mut self, member: &Member) -> Proposed<M::Reply> {
-        if self.check_new_member(member.id, &member.address)? {
+    /// Adds a node without a vote, which it gets after it has caught up. Or changes the address of a member.
+    pub(crate) fn put_member(
+        &mut self,
+        id: u64,
+        address: &str,
+        directory: u128,
+    ) -> Result<Applied, CallError> {
+        let old = self.check_member(id, address)?;
+        if old.as_ref().is_some_and(|old| old.directory != directory) {
             return Err(CallError::Busy);
         }
-        self.propose_membership(ConfChangeType::AddLearnerNode, member.id, encode(member))
+        let is_voter = old.is_some_and(|old| old.is_voter);
+        self.propose_seat(&Seat { id, address: address.to_owned(), is_voter, directory })
     }
 
     /// The leader does not remove itself: the others might never learn that the change is committed.
-    pub(crate) fn remove_member(&mut self, id: u64) -> Proposed<M::Reply> {
+    pub(crate) fn remove_member(&mut self, id: u64) -> Result<Applied, CallError> {
         self.check_leads()?;
         let members = &self.state.members;
-        if members.ids(true).eq([id]) {
+        if members.voters().eq([id]) {
             return Err(CallError::Invalid(format!("member {id} is the only voter: add another one first")));
         }
-        if !members.current.contains_key(&id) && !members.removed.contains(&id) {
-            return Err(if self.serves() {
-                CallError::Invalid(format!("no member has the id {id}"))
-            } else {
+        if members.removed.contains(&id) {
+            return Ok(self.submit_now());
+        }
+        if !members.current.contains_key(&id) {
+            return Err(CallError::Invalid(format!("no member has the id {id}")));
+        }
+        let (healthy, silent): (Vec<u64>, Vec<u64>) =
+            members.voters().filter(|voter| *voter != id).partition(|voter| self.is_healthy(*voter));
+        if healthy.len() <= silent.len() {
+            let is_new = self.is_within(self.leader.as_ref().map(|leader| leader.elected_at), TIMEOUT);
+            return Err(if is_new {
                 CallError::Busy
+            } else {
+                CallError::Invalid(format!(
+                    "without member {id}, the cluster would have no majority, because the voters {silent:?} do not \
+                     answer or have not caught up: start or remove them first"
+                ))
             });
         }
-        let (answering, silent): (Vec<u64>, Vec<u64>) =
-            members.ids(true).filter(|voter| *voter != id).partition(|voter| self.answers(*voter));
-        if answering.len() <= silent.len() {
-            return Err(CallError::Invalid(format!(
-                "without member {id}, the cluster would have no majority, because the voters {silent:?} do not answer: \
-                 start or remove them first"
-            )));
-        }
         if id == self.options.id {
-            self.hand_over();
+            self.leave();
             return Err(self.refusal());
         }
         self.propose_membership(ConfChangeType::RemoveNode, id, Vec::new())
     }
 
-    /// Whether the node `id` has sent a message within an election timeout. Followers send theirs only to the leader.
-    pub(crate) fn answers(&self, id: u64) -> bool {
-        id == self.options.id
-            || self.heard_at.get(&id).is_some_and(|at| self.ticks <= at + u64::from(ELECTION_TICKS))
+    /// Whether a majority knows of the last change of the member `id`, so that the loss of the leader cannot hide it.
+    pub(crate) fn is_settled(&self, id: u64) -> bool {
+        self.state.ledger.unsettled.is_none_or(|(_, changed)| changed != id)
     }
 
-    /// Asks the voter with the longest log to take over. Returns whether there is one.
-    pub(crate) fn hand_over(&mut self) -> bool {
-        let others = self.state.members.ids(true).filter(|id| *id != self.options.id);
-        let progress = |id: &u64| self.raw.raft.prs().get(*id).map(|peer| (self.answers(*id), peer.matched));
-        let Some(successor) = others.max_by_key(progress).filter(|_| self.is_leader()) else { return false };
-        if self.raw.raft.lead_transferee.is_none() {
-            self.submit();
-            self.raw.transfer_leader(successor);
+    /// Checks that this node's founders cannot begin a second cluster after a loss that this one survives.
+    pub(crate) fn check_founders(&self) -> Result<(), Error> {
+        let (founders, voters) = (self.options.founders.len(), self.state.members.voters().count());
+        if (1..=tolerance(voters)).contains(&founders) {
+            return Err(Error::Options(founders_problem(self.options.id, voters)));
         }
-        true
-    }
-
-    pub(super) fn promote_learner(&mut self) {
-        let raft = &self.raw.raft;
-        let has_caught_up = |id: &u64| {
-            let peer = raft.prs().get(*id).filter(|peer| peer.recent_active && peer.matched > 0);
-            peer.is_some_and(|peer| peer.matched + LAG_ENTRIES_MAX >= raft.raft_log.committed)
-        };
-        let learner = self.state.members.ids(false).find(has_caught_up);
-        if let Some(id) = learner {
-            let member = Member { is_voter: true, ..self.state.members.current[&id].clone() };
-            let _repeated_at_the_next_tick =
-                self.propose_membership(ConfChangeType::AddNode, id, encode(&member));
-        }
-    }
-
-    pub(super) fn apply_membership(&mut self, entry: &Entry) -> Result<(), Error> {
-        let change = ConfChange::parse_from_bytes(&entry.data).ok();
-        let change = change.filter(|_| entry.get_entry_type() == EntryType::EntryConfChange);
-        let change = change.ok_or(Error::Unsupported { index: entry.index })?;
-        self.state.apply_membership(entry.index, &change)?;
-        let conf_state =
-            self.raw.apply_conf_change(&change).expect("a leader must propose only valid changes");
-        debug_assert_eq!(conf_state.voters.len(), self.state.members.ids(true).count());
-        // This node was elected after an earlier leader had proposed its removal.
-        if self.is_leader() && !conf_state.voters.contains(&self.options.id) {
-            let term = self.raw.raft.term;
-            self.raw.raft.become_follower(term, raft::INVALID_ID);
-            self.follow_role();
-        }
-        // A removed node may stop after the reply. So a restart of this one must not need its vote.
-        let hard_state = self.hard_state.clone();
-        self.raw.mut_store().set_hard_state(hard_state).map_err(|error| self.log_error(error))?;
-        let caller = self.take_caller(entry);
-        self.next_flush().callers.extend(caller);
         Ok(())
     }
 
-    fn propose_membership(&mut self, kind: ConfChangeType, id: u64, member: Vec<u8>) -> Proposed<M::Reply> {
+    /// Refuses further commands, and hands over. Returns the ticks that a successor may need.
+    pub(crate) fn begin_close(&mut self) -> u64 {
+        self.intake().close();
+        self.timer.is_off = true;
+        self.leave();
+        self.handover_ticks()
+    }
+
+    /// Whether the node has no call in flight, and no successor needs its vote.
+    pub(crate) fn may_close(&self) -> bool {
+        let needs_successor =
+            self.successor().is_some() || (self.leader().is_none() && self.has_voted_lately());
+        self.intake().in_flight() == 0 && !needs_successor
+    }
+
+    pub(crate) fn handover_ticks(&self) -> u64 {
+        2 * TIMEOUT + 4 * self.persistence.sync_ticks
+    }
+
+    /// Asks the healthy voter with the longest log to take over.
+    pub(super) fn hand_over(&mut self) {
+        if let Some(successor) = self.successor().filter(|_| self.raw.raft.lead_transferee.is_none()) {
+            self.raw.transfer_leader(successor);
+        }
+    }
+
+    /// A learner gets its vote after a round of at most an election timeout. Each further round may take one more, because
+    /// a distant node always lags.
+    pub(super) fn promote_learner(&mut self) {
+        let (committed, now) = (self.raw.raft.raft_log.committed, self.ticks);
+        for id in self.state.members.learners().collect::<Vec<_>>() {
+            let matched = self.raw.raft.prs().get(id).map_or(0, |progress| progress.matched);
+            let (is_healthy, Some(leader)) = (self.is_healthy(id), &mut self.leader) else { return };
+            let round =
+                leader.rounds.entry(id).or_insert(Round { number: 1, target: committed, began_at: now });
+            if matched < round.target.max(1) || !is_healthy {
+                continue;
+            }
+            let has_kept_up = now - round.began_at <= round.number * TIMEOUT;
+            *round = Round { number: round.number + 1, target: committed, began_at: now };
+            if has_kept_up {
+                let seat = Seat { is_voter: true, ..self.state.members.current[&id].clone() };
+                let _repeated_after_the_next_round = self.propose_seat(&seat);
+            }
+        }
+    }
+
+    /// Passes an applied change to Raft.
+    pub(super) fn follow_membership(&mut self, change: &ConfChange) {
+        let conf_state =
+            self.raw.apply_conf_change(change).expect("a leader must propose only valid changes");
+        debug_assert_eq!(conf_state.voters.len(), self.state.members.voters().count());
+        // A new member needs a comparison.
+        self.checks.is_due = true;
+        // This node was elected after an earlier leader had proposed its removal.
+        if self.is_leader() && !conf_state.voters.contains(&self.options.id) {
+            self.step_down();
+        }
+    }
+
+    fn leave(&mut self) {
+        self.submit();
+        let until = self.ticks + self.handover_ticks();
+        self.leader.iter_mut().for_each(|leader| leader.leaves_until = until);
+        self.hand_over();
+    }
+
+    fn successor(&self) -> Option<u64> {
+        let others = self.state.members.voters().filter(|id| *id != self.options.id);
+        let matched = |id: &u64| self.raw.raft.prs().get(*id).map(|progress| progress.matched);
+        let is_new = self.is_within(Some(self.leader.as_ref()?.elected_at), TIMEOUT);
+        // A new leader has no answers yet.
+        others.filter(|id| self.is_healthy(*id) || (is_new && self.has_contact(*id))).max_by_key(matched)
+    }
+
+    /// Whether an election that has this node's vote may still be running.
+    fn has_voted_lately(&self) -> bool {
+        ![raft::INVALID_ID, self.options.id].contains(&self.raw.raft.vote)
+            && self.has_contact(self.raw.raft.vote)
+    }
+
+    fn is_healthy(&self, id: u64) -> bool {
+        !self.is_silent(id)
+            && self.status(id).is_none_or(|status| !status.is_in_doubt && !status.is_disk_stalled)
+    }
+
+    /// Refuses a further member if the cluster would then survive the loss of all founders that a member still has.
+    fn check_growth(&self) -> Result<(), CallError> {
+        let count = self.state.members.current.len() + 1;
+        if tolerance(count) == tolerance(count - 1) {
+            return Ok(());
+        }
+        for id in self.state.members.current.keys().copied() {
+            let own = (id == self.options.id).then_some(self.options.founders.len());
+            let problem = match own.or(self.status(id).map(|status| status.founders)) {
+                Some(founders) if (1..=tolerance(count)).contains(&founders) => founders_problem(id, count),
+                Some(_) => continue,
+                None => {
+                    format!("member {id} has not answered since this node started: start or remove it first")
+                }
+            };
+            return Err(CallError::Invalid(problem));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn propose_seat(&mut self, seat: &Seat) -> Result<Applied, CallError> {
+        let kind = if seat.is_voter { ConfChangeType::AddNode } else { ConfChangeType::AddLearnerNode };
+        self.propose_membership(kind, seat.id, encode(seat))
+    }
+
+    fn propose_membership(
+        &mut self,
+        kind: ConfChangeType,
+        id: u64,
+        seat: Vec<u8>,
+    ) -> Result<Applied, CallError> {
         self.check_leads()?;
-        if self.raw.raft.has_pending_conf() {
+        if self.raw.raft.has_pending_conf() || !self.serves() {
             return Err(CallError::Busy);
         }
-        let mut change = ConfChange { node_id: id, context: member.into(), ..ConfChange::default() };
+        let mut change = ConfChange { node_id: id, context: seat.into(), ..ConfChange::default() };
         change.set_change_type(kind);
-        let data = change.write_to_bytes().expect("a vector must accept all bytes");
-        let mut entry = Entry { data: data.into(), ..Entry::default() };
+        let mut entry = state::entry(change.write_to_bytes().expect("a vector must accept all bytes"));
         entry.set_entry_type(EntryType::EntryConfChange);
-        let outcome = self.enqueue(entry);
+        self.push(entry);
         // Raft must know of this change before the next one is checked.
-        self.submit();
-        outcome
+        Ok(self.submit_now())
     }
 }
 
-/// A new member gets its vote if it lacks at most this many entries.
-const LAG_ENTRIES_MAX: u64 = 1024;
+fn founders_problem(id: u64, voters: usize) -> String {
+    format!(
+        "a cluster of {voters} voters survives the loss of its founders, which would then begin a second cluster: \
+         restart node {id} without founders"
+    )
+}

@@ -1,34 +1,46 @@
 //! The core of a node. Events enter by `handle_*`, and work leaves by `poll_*`. The futures of the log are such work:
 //! the core creates them, and its driver awaits them.
 
+mod apply;
 mod calls;
+pub(crate) mod checks;
+pub(crate) mod doubt;
+mod election;
+mod flow;
 pub(crate) mod invariants;
+mod leader;
 mod membership;
+pub(crate) mod peers;
 mod persistence;
 mod reads;
-mod round_trip;
 mod snapshots;
 pub(crate) mod state;
-mod watchers;
+pub(crate) mod watchers;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fmt;
 
-use raft::eraftpb::{Entry, EntryType, HardState, Message, MessageType};
-use raft::{Config, RawNode, SnapshotStatus, StateRole, Storage};
-use samestep_emission::{Change, NodeId, Outbox, Relay, Term};
+use raft::eraftpb::{Message, MessageType};
+use raft::{Config, RawNode, StateRole, Storage};
+use samestep_emission::Outbox;
 use samestep_provider_traits::{RandomProvider, SeededRandom, StorageProvider};
 use samestep_wal::{LocalWal, RaftRsStore};
 
+use self::apply::Committed;
 use self::calls::Calls;
+use self::checks::Checks;
+use self::doubt::Standing;
+use self::election::ElectionTimer;
 use self::invariants::{Fact, Invariants};
-use self::persistence::{Flush, commit_old_memberships};
+use self::leader::{Clock, Leader};
+use self::peers::Peer;
+use self::persistence::{Persistence, raise_commit};
 use self::reads::Reads;
 use self::snapshots::Snapshots;
 use self::state::State;
-use self::watchers::Watchers;
-use crate::error::{CallError, Error};
-use crate::machine::{Events, Machine};
+use crate::error::{CallError, Error, WatchError};
+use crate::follow::Feed;
+use crate::machine::Machine;
 use crate::metrics::Metrics;
 use crate::options::{ELECTION_TICKS, Options};
 
@@ -38,52 +50,55 @@ pub(crate) type Store<S> = RaftRsStore<LocalWal<S>>;
 pub struct Core<M: Machine, S: StorageProvider> {
     raw: RawNode<Store<S>>,
     options: Options,
-    random: SeededRandom,
     invariants: Option<Invariants>,
+    /// A random number for this start of the node. It is not 0.
+    incarnation: u64,
     ticks: u64,
-    /// The current election timeout, in ticks.
-    election_ticks: usize,
-    /// The last term whose leader this node has known.
-    led_term: u64,
-    /// The tick of each peer's last message.
-    heard_at: BTreeMap<u64, u64>,
-    /// The hard state of the last `Ready`.
-    hard_state: HardState,
-    /// The newest term that the log has synced.
-    durable_term: u64,
-    /// The flush that the driver performs, and the one that collects the later changes.
-    flushing: Option<Flush<M::Reply>>,
-    next_flush: Option<Flush<M::Reply>>,
-    is_fetching: bool,
+    clock: Clock,
+    timer: ElectionTimer,
+    standing: Standing,
+    peers: BTreeMap<u64, Peer>,
+    is_status_due: bool,
+    persistence: Persistence,
     outgoing: Vec<Message>,
-    committed: VecDeque<Entry>,
+    committed: Committed<M::Reply>,
     pub(crate) state: State<M>,
-    events: Events,
+    feed: Feed,
     calls: Calls<M::Reply>,
     reads: Reads,
     snapshots: Snapshots,
+    checks: Checks,
     /// Exists while this node leads.
-    watchers: Option<Watchers>,
+    leader: Option<Leader>,
     is_stopped: bool,
 }
 
+/// The content of a directory.
+pub(crate) struct Recovered<M, S: StorageProvider> {
+    pub(crate) store: Store<S>,
+    /// That of the store's snapshot, whose file has `snapshot_bytes`.
+    pub(crate) state: State<M>,
+    pub(crate) snapshot_bytes: u64,
+    /// An entry of the store that is known to be committed.
+    pub(crate) commit: u64,
+    pub(crate) standing: Standing,
+}
+
 impl<M: Machine, S: StorageProvider> Core<M, S> {
-    /// `state` is that of the store's snapshot, whose file has `snapshot_bytes`.
     pub(crate) fn new(
         options: &Options,
-        mut store: Store<S>,
-        (state, snapshot_bytes): (State<M>, u64),
+        recovered: Recovered<M, S>,
         random: SeededRandom,
     ) -> raft::Result<Self> {
-        commit_old_memberships(&mut store, state.applied())?;
+        let Recovered { mut store, state, snapshot_bytes, commit, standing } = recovered;
+        raise_commit(&mut store, state.applied(), commit)?;
         let config = Config {
             id: options.id,
             election_tick: ELECTION_TICKS.into(),
             heartbeat_tick: 2,
             applied: state.applied(),
-            // Together, these fit into the queue of a link.
-            max_size_per_msg: 128 << 10,
-            max_inflight_msgs: 48,
+            max_size_per_msg: flow::MESSAGE_BYTES,
+            max_inflight_msgs: flow::MESSAGES_MAX,
             max_committed_size_per_ready: 1 << 20,
             check_quorum: true,
             pre_vote: true,
@@ -95,25 +110,24 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         Ok(Self {
             options: options.clone(),
             invariants: None,
+            incarnation: random.fork(&format!("start at {}", raw.raft.raft_log.last_index())).next_u64() | 1,
             ticks: 0,
-            election_ticks: ELECTION_TICKS.into(),
-            led_term: raw.raft.term,
-            heard_at: BTreeMap::new(),
-            hard_state: raw.raft.hard_state(),
-            durable_term: raw.raft.term,
-            flushing: None,
-            next_flush: None,
-            is_fetching: false,
+            clock: Clock::default(),
+            standing,
+            peers: BTreeMap::new(),
+            is_status_due: true,
+            persistence: Persistence::new(raw.raft.hard_state()),
             outgoing: Vec::new(),
-            committed: VecDeque::new(),
-            events: Events::default(),
-            calls: Calls::default(),
-            reads: Reads::new(random.next_u64()),
-            snapshots: Snapshots::new(state.applied(), snapshot_bytes),
-            watchers: None,
+            committed: Committed::default(),
+            feed: Feed::new(options.watch_bytes_max),
+            calls: Calls::new(),
+            reads: Reads::default(),
+            snapshots: Snapshots::new(state.applied(), snapshot_bytes, random.random_range(0..16)),
+            checks: Checks::new(snapshot_bytes),
+            leader: None,
             is_stopped: false,
+            timer: ElectionTimer::new(random, raw.raft.term),
             raw,
-            random,
             state,
         })
     }
@@ -126,72 +140,48 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     /// Advances the time by a tenth of the election timeout.
     pub fn handle_tick(&mut self) {
         self.ticks += 1;
-        let election = usize::from(ELECTION_TICKS);
-        // raft-rs would draw the timeout from the operating system.
-        if self.raw.raft.election_elapsed == 0 {
-            self.election_ticks = self.random.random_range(election..2 * election);
-        }
-        self.raw.raft.set_randomized_election_timeout(self.election_ticks);
+        self.watch_disk();
+        self.resolve_doubt();
         if self.is_leader() {
-            self.raw.tick();
-            self.promote_learner();
-            if self.is_disk_stalled() {
-                self.hand_over();
-            }
-        } else if self.is_restoring() || self.flushing.is_some() || self.next_flush.is_some() {
-            // raft-rs needs a durable log for a campaign. The lease of the old leader ends nevertheless.
-            self.raw.raft.election_elapsed += 1;
-        } else if self.state.members.ids(true).eq([self.options.id]) {
-            let _may_be_too_early = self.raw.campaign();
-        } else if self.raw.raft.state != StateRole::Candidate || self.ticks.is_multiple_of(self.patience()) {
-            self.raw.tick();
-        }
-        if self.leader().is_some() {
-            self.led_term = self.raw.raft.term;
+            self.tick_leader();
+        } else {
+            self.tick_election();
         }
         self.follow_role();
-        self.expire_calls();
+        self.tick_calls();
         self.expire_reads();
+        self.is_status_due |= self.ticks.is_multiple_of(TIMEOUT / 2);
     }
 
     /// Handles the message of a peer. For a snapshot, the file must be durable.
     ///
     /// # Errors
     ///
-    /// [`Error::LostDirectory`] if the leader knows of entries that this node has acknowledged, and lacks.
-    pub fn handle_message(&mut self, message: Message) -> Result<(), Error> {
-        use MessageType::{MsgAppend, MsgHeartbeat, MsgSnapshot, MsgTimeoutNow};
+    /// [`Error::Storage`] if the leader contradicts a committed entry.
+    pub fn handle_message(&mut self, mut message: Message) -> Result<(), Error> {
+        use MessageType as Kind;
 
-        let (kind, raft) = (message.get_msg_type(), &self.raw.raft);
-        if kind == MsgHeartbeat && message.term >= raft.term && message.commit > raft.raft_log.last_index() {
-            return Err(Error::LostDirectory { id: self.options.id });
+        self.compare_with_leader(&mut message)?;
+        if !self.takes_part() {
+            return Ok(());
         }
-        self.heard_at.insert(message.from, self.ticks);
-        // Raft repeats these messages. Until then, they take no memory.
-        let must_wait = self.is_restoring() && matches!(kind, MsgAppend | MsgSnapshot | MsgTimeoutNow);
-        if !must_wait && (self.is_leader() || !self.is_disk_stalled()) {
-            let _obsolete = self.raw.step(message);
-            self.follow_role();
+        match message.get_msg_type() {
+            Kind::MsgPropose => self.handle_forwarded(message),
+            Kind::MsgAppendResponse | Kind::MsgHeartbeatResponse => self.handle_response(message),
+            Kind::MsgRequestPreVote | Kind::MsgRequestVote => self.handle_vote_request(message),
+            // Raft repeats these messages. Until then, they take no memory.
+            Kind::MsgAppend | Kind::MsgSnapshot if self.is_restoring() || self.committed.is_full() => {}
+            Kind::MsgTimeoutNow if !self.may_campaign() => {}
+            _ => self.step(message),
         }
+        self.follow_role();
         Ok(())
-    }
-
-    /// Handles a message that could not be sent to `peer`.
-    pub fn handle_unreachable(&mut self, peer: u64) {
-        self.raw.report_unreachable(peer);
-    }
-
-    /// Handles the end of the transfer that a `MsgSnapshot` for `peer` has begun.
-    pub fn handle_snapshot_sent(&mut self, peer: u64, has_arrived: bool) {
-        self.raw.report_snapshot(
-            peer,
-            if has_arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure },
-        );
     }
 
     /// Takes the messages that may leave now.
     pub fn poll_messages(&mut self) -> Vec<Message> {
-        for message in self.outgoing.iter().filter(|message| !message.reject) {
+        let mut messages = std::mem::take(&mut self.outgoing);
+        for message in messages.iter().filter(|message| !message.reject) {
             let candidate = match message.get_msg_type() {
                 MessageType::MsgRequestVote => message.from,
                 MessageType::MsgRequestVoteResponse => message.to,
@@ -199,44 +189,8 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             };
             self.report(Fact::Votes { term: message.term, candidate });
         }
-        std::mem::take(&mut self.outgoing)
-    }
-
-    /// Applies the next committed entry, and answers its call. Returns `false` if there is none.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Unsupported`] or [`Error::Machine`].
-    pub fn apply_next(&mut self) -> Result<bool, Error> {
-        let Some(entry) = self.next_committed().is_some().then(|| self.committed.pop_front()).flatten()
-        else {
-            self.answer_reads();
-            return Ok(false);
-        };
-        if entry.get_entry_type() == EntryType::EntryNormal {
-            let reply = self.state.apply(&entry, &mut self.events)?;
-            // The first entries of a test already show a wrong snapshot, long before the log relies on one.
-            if reply.is_some() && (entry.index < 32 || entry.index.is_power_of_two()) {
-                round_trip::check(&self.state.machine, entry.index)?;
-            }
-            if let Some(caller) = self.take_caller(&entry) {
-                let _may_have_left = caller.send(Ok(reply));
-            }
-        } else {
-            self.apply_membership(&entry)?;
-        }
-        let Entry { index, term, data, .. } = &entry;
-        self.report(Fact::Applied { index: *index, term: *term, data, outbox: &self.state.outbox });
-        self.raw.advance_apply_to(*index);
-        self.raw.mut_store().set_applied(*index);
-        self.snapshots.count_applied(&entry);
-        Ok(true)
-    }
-
-    /// The index of the entry that [`Self::apply_next`] applies, and its change of the outbox if it is one.
-    pub fn next_committed(&self) -> Option<(u64, Option<Change<'_>>)> {
-        let entry = self.committed.front().filter(|_| !self.is_restoring())?;
-        Some((entry.index, state::outbox_change(entry)))
+        self.shape(&mut messages);
+        messages
     }
 
     /// Whether this node was elected, as far as it knows.
@@ -246,7 +200,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
 
     /// Whether this node leads, and has applied all entries of earlier leaders.
     pub fn serves(&self) -> bool {
-        self.watchers.as_ref().is_some_and(|watchers| watchers.relay.leads(&self.state.outbox))
+        self.leader.as_ref().is_some_and(|leader| leader.term == self.state.outbox.leader_epoch().term.get())
     }
 
     /// The watches and their pending events.
@@ -254,9 +208,9 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         &self.state.outbox
     }
 
-    /// The leader's relay and its outbox, for a test that delivers the events itself.
-    pub fn relay(&mut self) -> Option<(&mut Relay, &mut Outbox)> {
-        Some((&mut self.watchers.as_mut()?.relay, &mut self.state.outbox))
+    /// The outbox, for a test that delivers the events itself.
+    pub fn outbox_mut(&mut self) -> &mut Outbox {
+        &mut self.state.outbox
     }
 
     /// Raft itself, for a test that starts an election or keeps a deposed leader.
@@ -266,25 +220,24 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
 
     /// The state of this node.
     pub fn metrics(&self) -> Metrics {
-        let raft = &self.raw.raft;
+        let (raft, ids) = (&self.raw.raft, || self.state.members.current.keys().copied());
         Metrics {
             id: self.options.id,
             term: raft.term,
             leader: self.leader(),
-            members: self.state.members.current.values().cloned().collect(),
-            silent: self
-                .state
-                .members
-                .current
-                .keys()
-                .copied()
-                .filter(|id| self.is_leader() && !self.answers(*id))
-                .collect(),
+            members: self.state.members.to_list(),
+            silent: ids().filter(|id| self.is_silent(*id)).collect(),
+            progress: ids().map(|id| self.progress(id)).collect(),
+            version: self.state.ledger.version,
+            is_in_doubt: self.is_in_doubt(),
+            is_disk_stalled: self.is_disk_stalled(),
+            restored_index: self.state.ledger.restored_index,
             first_index: self.raw.store().first_index().unwrap_or_default(),
             snapshot_index: self.snapshots.index,
             applied_index: self.state.applied(),
             commit_index: raft.raft_log.committed,
-            calls: self.calls.len() + self.reads.len(),
+            last_index: raft.raft_log.last_index(),
+            calls: self.intake().in_flight() + self.reads.len(),
             snapshots_made: self.snapshots.made,
             snapshots_installed: self.snapshots.installed,
             watches: self.state.outbox.subscriptions().len(),
@@ -293,49 +246,43 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         }
     }
 
-    /// Ends all calls and watch connections, and refuses later ones.
+    /// Ends all calls, followers and watch connections, and refuses later ones.
     pub(crate) fn stop(&mut self) {
         self.is_stopped = true;
-        self.watchers = None;
-        self.refuse_unsubmitted();
-        self.calls = Calls::default();
-        self.reads = Reads::new(0);
-        self.flushing = None;
-        self.next_flush = None;
+        self.leader = None;
+        self.intake().close();
+        self.end_calls(&CallError::Stopped);
+        self.reads = Reads::default();
+        self.snapshots.backups.clear();
+        self.feed.fail(&WatchError::Stopped);
     }
 
     pub(crate) fn leader(&self) -> Option<u64> {
         Some(self.raw.raft.leader_id).filter(|leader| *leader != raft::INVALID_ID && !self.is_stopped)
     }
 
-    /// The error that names the node to ask instead.
-    pub(crate) fn refusal(&self) -> CallError {
+    /// The address of the leader, unless this node leads.
+    pub(crate) fn leader_address(&self) -> Option<String> {
         let leader = self.raw.raft.lead_transferee.or(self.leader()).filter(|id| *id != self.options.id);
-        let member = leader.and_then(|id| self.state.members.current.get(&id));
-        CallError::Refused { leader: member.map(|member| member.address.clone()) }
+        Some(self.state.members.current.get(&leader?)?.address.clone())
     }
 
-    /// Starts an epoch of the outbox if this node has won an election. Ends the work of a leader if it has lost one.
-    fn follow_role(&mut self) {
-        let term = self.is_leader().then_some(Term::new(self.raw.raft.term));
-        if term == self.watchers.as_ref().map(|watchers| watchers.relay.term()) {
-            return;
+    /// The error of a call that has had no effect.
+    pub(crate) fn refusal(&self) -> CallError {
+        if self.is_stopped {
+            CallError::Stopped
+        } else {
+            CallError::Refused { leader: self.leader_address() }
         }
-        self.watchers = term.map(|term| Watchers::new(term, &self.options, self.ticks));
-        self.refuse_unsubmitted();
-        let Some(term) = term else { return };
-        self.calls = Calls::default();
-        self.report(Fact::Leads { term: term.get() });
-        // Each command of this term follows these entries. An entry of an earlier leader may still set other limits.
-        let start = Change::StartEpoch { term, node: NodeId::new(self.options.id) };
-        let entries = [Change::Configure(self.options.outbox_limits()), start];
-        let is_appended = self.append(entries.iter().map(state::outbox_entry).collect());
-        assert!(is_appended, "a new leader must accept proposals");
     }
 
-    /// A candidate waits twice as long after each election without a leader, because the voters' syncs may be slow.
-    fn patience(&self) -> u64 {
-        1 << (self.raw.raft.term - self.led_term).saturating_sub(2).min(4)
+    /// A follower with a stalled disk ignores its peers, so that their entries take no memory.
+    fn takes_part(&self) -> bool {
+        self.knows_its_past() && (self.is_leader() || !self.is_disk_stalled())
+    }
+
+    fn step(&mut self, message: Message) {
+        let _obsolete = self.raw.step(message);
     }
 
     fn report(&self, fact: Fact<'_>) {
@@ -357,7 +304,5 @@ impl<M: Machine, S: StorageProvider> fmt::Debug for Core<M, S> {
 
 /// The log's directory in that of the node.
 pub(crate) const LOG: &str = "log";
-/// The time after which a call without a leader ends: each election has had its chance.
-const CALL_TICKS: u64 = 3 * ELECTION_TICKS as u64;
-/// Maximum number of commands in flight, and of reads.
-const CALLS_MAX: usize = 1 << 16;
+/// The election timeout, in ticks.
+const TIMEOUT: u64 = ELECTION_TICKS as u64;

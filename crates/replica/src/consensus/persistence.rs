@@ -5,20 +5,55 @@ use raft::{GetEntriesContext, Storage};
 use samestep_provider_traits::StorageProvider;
 use samestep_wal::LocalWal;
 
-use super::calls::Caller;
-use super::{Core, LOG, Store};
+use super::state::{self, Note};
+use super::{Core, LOG, Store, TIMEOUT};
 use crate::error::Error;
 use crate::machine::Machine;
-use crate::options::ELECTION_TICKS;
 
-/// Some changes of the log, and everything that waits for them.
-pub(super) struct Flush<R> {
+pub(super) struct Persistence {
+    /// The hard state of the last `Ready`.
+    hard_state: HardState,
+    /// The newest term and vote that the log has synced.
+    pub(super) durable_vote: (u64, u64),
+    /// The flush that the driver performs, and the one that collects the later changes.
+    flushing: Option<Flush>,
+    next_flush: Option<Flush>,
+    is_fetching: bool,
+    /// The number of the log's syncs, and the tick since which the flush has waited for the next one.
+    syncs: u64,
+    synced_at: u64,
+    /// The duration of the last sync, up to two election timeouts.
+    pub(super) sync_ticks: u64,
+}
+
+/// Some changes of the log, and the messages that wait for them.
+#[derive(Default)]
+struct Flush {
     /// The number of the last `Ready` that it includes.
     ready: u64,
-    term: u64,
-    began_at: u64,
+    vote: (u64, u64),
     messages: Vec<Message>,
-    pub(super) callers: Vec<Caller<R>>,
+}
+
+impl Persistence {
+    pub(super) fn new(hard_state: HardState) -> Self {
+        Self {
+            durable_vote: (hard_state.term, hard_state.vote),
+            hard_state,
+            flushing: None,
+            next_flush: None,
+            is_fetching: false,
+            syncs: 0,
+            synced_at: 0,
+            sync_ticks: 0,
+        }
+    }
+
+    /// Lets a flush write the store's current changes.
+    pub(super) fn request_flush(&mut self) {
+        let ready = self.flushing.as_ref().map_or(0, |flush| flush.ready);
+        self.next_flush.get_or_insert_with(|| Flush { ready, ..Flush::default() });
+    }
 }
 
 impl<M: Machine, S: StorageProvider> Core<M, S> {
@@ -28,7 +63,8 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     ///
     /// [`Error::Storage`] if the `Ready` contradicts the log.
     pub fn advance(&mut self) -> Result<bool, Error> {
-        if self.flushing.is_none() {
+        self.send_calls();
+        if !self.is_flushing() {
             self.submit();
         }
         self.ask_read_index();
@@ -36,29 +72,31 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             return Ok(false);
         }
         self.handle_ready().map_err(|error| self.log_error(error))?;
+        self.send_commit();
         Ok(true)
     }
 
     /// Returns the next write of the log, unless one is in flight. Call [`Self::handle_flushed`] after it.
     pub fn poll_flush(&mut self) -> Option<impl Future<Output = Result<(), Error>> + use<M, S>> {
-        if self.flushing.is_some() {
+        let own = &mut self.persistence;
+        if own.flushing.is_some() {
             return None;
         }
-        self.flushing =
-            Some(Flush { term: self.hard_state.term, began_at: self.ticks, ..self.next_flush.take()? });
+        own.flushing =
+            Some(Flush { vote: (own.hard_state.term, own.hard_state.vote), ..own.next_flush.take()? });
+        own.synced_at = self.ticks;
         let (flush, path) = (self.raw.mut_store().flush(), self.options.dir.join(LOG));
         Some(async move { flush.await.map_err(|error| Error::log(path, error)) })
     }
 
     /// Handles the success of [`Self::poll_flush`].
     pub fn handle_flushed(&mut self) {
-        let flush = self.flushing.take().expect("a flush must be in flight");
-        self.durable_term = flush.term;
+        let own = &mut self.persistence;
+        let flush = own.flushing.take().expect("a flush must be in flight");
+        own.sync_ticks = (self.ticks - own.synced_at).min(2 * TIMEOUT);
+        self.is_status_due |= std::mem::replace(&mut own.durable_vote, flush.vote) != flush.vote;
         self.raw.on_persist_ready(flush.ready);
         self.outgoing.extend(flush.messages);
-        for caller in flush.callers {
-            let _may_have_left = caller.send(Ok(None));
-        }
     }
 
     /// Returns a read of old entries for a slow follower, unless one is in flight. Pass its result to
@@ -66,17 +104,17 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     pub fn poll_fetch(
         &mut self,
     ) -> Option<impl Future<Output = Result<(Vec<Entry>, GetEntriesContext), Error>> + use<M, S>> {
-        if self.is_fetching {
+        if self.persistence.is_fetching {
             return None;
         }
         let (fetch, path) = (self.raw.mut_store().fetch()?, self.options.dir.join(LOG));
-        self.is_fetching = true;
+        self.persistence.is_fetching = true;
         Some(async move { fetch.await.map_err(|error| Error::log(path, error)) })
     }
 
     /// Handles the result of [`Self::poll_fetch`].
     pub fn handle_fetched(&mut self, (entries, context): (Vec<Entry>, GetEntriesContext)) {
-        self.is_fetching = false;
+        self.persistence.is_fetching = false;
         self.raw.mut_store().offer(entries);
         self.raw.on_entries_fetched(context);
     }
@@ -85,15 +123,34 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         self.raw.store().log().clone()
     }
 
-    /// The flush that will write the store's current changes.
-    pub(super) fn next_flush(&mut self) -> &mut Flush<M::Reply> {
-        let ready = self.flushing.as_ref().map_or(0, |flush| flush.ready);
-        let empty = || Flush { ready, term: 0, began_at: 0, messages: Vec::new(), callers: Vec::new() };
-        self.next_flush.get_or_insert_with(empty)
+    pub(super) fn is_flushing(&self) -> bool {
+        self.persistence.flushing.is_some()
     }
 
-    pub(super) fn is_disk_stalled(&self) -> bool {
-        self.flushing.as_ref().is_some_and(|flush| self.ticks > flush.began_at + STALL_TICKS)
+    pub(super) fn is_durable(&self) -> bool {
+        !self.is_flushing() && self.persistence.next_flush.is_none()
+    }
+
+    pub(super) fn is_syncing_vote(&self) -> bool {
+        self.persistence.durable_vote != (self.raw.raft.term, self.raw.raft.vote)
+    }
+
+    /// After this time, a leader hands over, and a follower ignores its peers. A disk that is always slow gets more
+    /// time, because a new segment needs several syncs.
+    pub(crate) fn is_disk_stalled(&self) -> bool {
+        let own = &self.persistence;
+        self.is_flushing() && self.ticks > own.synced_at + 4 * TIMEOUT + 8 * own.sync_ticks
+    }
+
+    /// A large flush is no stall while its syncs complete.
+    pub(super) fn watch_disk(&mut self) {
+        if self.is_flushing() {
+            let (own, syncs) =
+                (&mut self.persistence, self.raw.store().log().metrics().sync_latency_ns.count());
+            if std::mem::replace(&mut own.syncs, syncs) != syncs {
+                own.synced_at = self.ticks;
+            }
+        }
     }
 
     fn handle_ready(&mut self) -> raft::Result<()> {
@@ -105,20 +162,21 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         self.raw.mut_store().append(&ready.take_entries())?;
         if let Some(new) = ready.hs() {
             // A new commit index alone is not stored, because the leader sends it again.
-            if (new.term, new.vote) != (self.hard_state.term, self.hard_state.vote) {
+            let old = std::mem::replace(&mut self.persistence.hard_state, new.clone());
+            if (new.term, new.vote) != (old.term, old.vote) {
                 self.raw.mut_store().set_hard_state(new.clone())?;
+                self.is_status_due = true;
             }
-            self.hard_state = new.clone();
         }
         if ready.must_sync() {
-            self.next_flush();
+            self.persistence.request_flush();
         }
         self.committed.extend(ready.take_committed_entries());
-        self.reads.confirm(&ready.take_read_states());
+        self.reads.confirm(self.incarnation, &ready.take_read_states());
 
         // raft-rs would let the only voter send entries before its term is durable. After a crash, it would use that
         // term again, for other entries.
-        let is_term_durable = self.durable_term == self.hard_state.term;
+        let is_term_durable = self.persistence.durable_vote.0 == self.persistence.hard_state.term;
         let mut waiting = Vec::new();
         for message in ready.take_messages() {
             (if is_term_durable { &mut self.outgoing } else { &mut waiting }).push(message);
@@ -127,6 +185,10 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             match message.get_msg_type() {
                 // The leader would send entries, or give this node a vote, long before the node can apply them.
                 MessageType::MsgAppendResponse if self.is_restoring() => {}
+                MessageType::MsgAppendResponse if !message.reject && message.index > 0 => {
+                    self.calls.matched_term = message.term;
+                    waiting.push(message);
+                }
                 // These promise nothing about entries, so a read does not wait for a sync.
                 MessageType::MsgHeartbeatResponse | MessageType::MsgReadIndex if is_term_durable => {
                     self.outgoing.push(message);
@@ -136,7 +198,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         }
         let number = ready.number();
         self.raw.advance_append_async(ready);
-        if let Some(flush) = self.next_flush.as_mut().or(self.flushing.as_mut()) {
+        if let Some(flush) = self.persistence.next_flush.as_mut().or(self.persistence.flushing.as_mut()) {
             flush.ready = number;
             flush.messages.extend(waiting);
         } else {
@@ -147,25 +209,23 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     }
 }
 
-/// Raises the commit index of a log that was just opened, so that at most one change of membership follows it.
+/// Raises the commit index of a log that was just opened, to at least `known`. At most one change of membership follows.
 ///
 /// Two memberships share a majority only if one change is between them. A leader proposes a change after it has applied
 /// the one before, so each change in the log proves that the earlier ones are committed.
-pub(super) fn commit_old_memberships<S: StorageProvider>(
+pub(super) fn raise_commit<S: StorageProvider>(
     store: &mut Store<S>,
     applied: u64,
+    known: u64,
 ) -> raft::Result<()> {
     let entries =
         store.entries(applied + 1, store.last_index()? + 1, None, GetEntriesContext::empty(false))?;
     let mut changes = entries.iter().filter(|entry| entry.get_entry_type() != EntryType::EntryNormal);
+    let settled = entries.iter().rev().find_map(|entry| match state::note(entry)? {
+        Note::Settled(index) => Some(index),
+        _ => None,
+    });
+    let commit = changes.nth_back(1).map(|entry| entry.index).max(settled).unwrap_or(0).max(known);
     let stored = store.initial_state()?.hard_state;
-    match changes.nth_back(1) {
-        Some(entry) if entry.index > stored.commit => {
-            store.set_hard_state(HardState { commit: entry.index, ..stored })
-        }
-        _ => Ok(()),
-    }
+    if commit > stored.commit { store.set_hard_state(HardState { commit, ..stored }) } else { Ok(()) }
 }
-
-/// After a flush of this length, a leader hands over, and a follower ignores its peers until the flush ends.
-const STALL_TICKS: u64 = 4 * ELECTION_TICKS as u64;

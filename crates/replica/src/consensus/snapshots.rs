@@ -1,25 +1,33 @@
 //! Decides when a node makes a snapshot, and takes over those of a leader.
 
+use futures_channel::oneshot;
 use raft::eraftpb::{Entry, Message, MessageType};
-use raft::{ProgressState, Storage};
+use raft::{ProgressState, SnapshotStatus, Storage};
 use samestep_provider_traits::StorageProvider;
 
 use super::Core;
+use super::apply::Committed;
 use super::invariants::Fact;
 use super::state::{Header, Image, State};
-use crate::error::Error;
+use crate::error::{Error, WatchError};
 use crate::machine::Machine;
-use crate::options::ELECTION_TICKS;
 
 #[derive(Default)]
 pub(super) struct Snapshots {
     /// The last entry that the store's snapshot covers.
     pub(super) index: u64,
     file_bytes: u64,
-    /// The size of the entries that were applied since the last snapshot began.
+    /// The size of the entries that were applied since the node's start, and its value when the last snapshot began.
     log_bytes: u64,
+    began_at_bytes: u64,
+    /// The index and `log_bytes` of each snapshot whose later entries are in the log. The last one is the store's.
+    generations: Vec<(u64, u64)>,
+    /// The first snapshot is early by this many 64ths, so that the nodes do not all write theirs at once.
+    stagger: u64,
     is_saving: bool,
     restore: Restore,
+    /// They wait for the end of an entry.
+    pub(super) backups: Vec<oneshot::Sender<Image>>,
     pub(super) made: u64,
     pub(super) installed: u64,
 }
@@ -34,8 +42,8 @@ enum Restore {
 }
 
 impl Snapshots {
-    pub(super) fn new(index: u64, file_bytes: u64) -> Self {
-        Self { index, file_bytes, ..Self::default() }
+    pub(super) fn new(index: u64, file_bytes: u64, stagger: u64) -> Self {
+        Self { index, file_bytes, generations: vec![(index, 0)], stagger, ..Self::default() }
     }
 
     pub(super) fn count_applied(&mut self, entry: &Entry) {
@@ -46,21 +54,29 @@ impl Snapshots {
 impl<M: Machine, S: StorageProvider> Core<M, S> {
     /// Returns a snapshot to save, unless one is being saved. Call [`Self::handle_saved`] after it.
     pub fn poll_snapshot(&mut self) -> Option<Image> {
-        let (snapshots, store) = (&mut self.snapshots, self.raw.store());
-        let is_due = snapshots.log_bytes >= self.options.snapshot_bytes.max(snapshots.file_bytes / 2);
-        if !(is_due || store.wants_snapshot())
+        if self.committed.is_within_entry() || self.is_restoring() {
+            return None;
+        }
+        while let Some(backup) = self.snapshots.backups.pop() {
+            let _may_have_left = backup.send(self.image());
+        }
+        let (interval, snapshots) = (self.snapshot_interval(), &mut self.snapshots);
+        let is_due =
+            snapshots.log_bytes - snapshots.began_at_bytes >= interval - interval / 64 * snapshots.stagger;
+        if !(is_due || self.raw.store().wants_snapshot())
             || snapshots.is_saving
             || self.state.applied() <= snapshots.index
         {
             return None;
         }
         snapshots.is_saving = true;
-        snapshots.log_bytes = 0;
-        Some(self.state.image(store.term(self.state.applied()).expect("the log must have the applied entry")))
+        snapshots.stagger = 0;
+        snapshots.began_at_bytes = snapshots.log_bytes;
+        Some(self.image())
     }
 
-    /// Handles the durable file of [`Self::poll_snapshot`]. The log keeps the entries since the snapshot before it, and
-    /// those after a snapshot that is on its way to a follower.
+    /// Handles the durable file of [`Self::poll_snapshot`]. The log keeps the entries since the snapshot before it. For a
+    /// follower that is catching up, it keeps older ones too, up to the size of a snapshot.
     ///
     /// # Errors
     ///
@@ -71,15 +87,44 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         if header.index <= self.snapshots.index || self.raw.snap().is_some() {
             return Ok(());
         }
-        let peers = self.raw.raft.prs().iter().filter(|(_, peer)| peer.state == ProgressState::Snapshot);
-        let last_pruned = peers.map(|(_, peer)| peer.pending_snapshot).fold(self.snapshots.index, u64::min);
+        let peers = self.raw.raft.prs().iter().filter(|(id, _)| self.is_leader() && !self.is_silent(**id));
+        let positions = peers.map(|(_, peer)| match peer.state {
+            ProgressState::Snapshot => peer.pending_snapshot,
+            ProgressState::Probe => peer.next_idx - 1,
+            ProgressState::Replicate => peer.matched,
+        });
+        let needed = positions.min().unwrap_or(u64::MAX);
+        let (budget, snapshots) = (self.snapshot_interval() + file_bytes, &mut self.snapshots);
+        while let [(_, bytes), (next, _), ..] = snapshots.generations[..]
+            && (next <= needed || snapshots.began_at_bytes - bytes > budget)
+        {
+            snapshots.generations.remove(0);
+        }
+        let last_pruned = snapshots.generations[0].0;
+        snapshots.generations.push((header.index, snapshots.began_at_bytes));
+        snapshots.index = header.index;
+        snapshots.file_bytes = file_bytes;
+        snapshots.made += 1;
+        self.persistence.request_flush();
         let compacted = self.raw.mut_store().compact(header.to_snapshot(), last_pruned + 1);
-        compacted.map_err(|error| self.log_error(error))?;
-        self.next_flush();
-        self.snapshots.index = header.index;
-        self.snapshots.file_bytes = file_bytes;
-        self.snapshots.made += 1;
-        Ok(())
+        compacted.map_err(|error| self.log_error(error))
+    }
+
+    /// Handles the end of the transfer that a `MsgSnapshot` of `term` for `peer` has begun.
+    pub fn handle_snapshot_sent(&mut self, peer: u64, term: u64, has_arrived: bool) {
+        if term == self.raw.raft.term {
+            self.raw.report_snapshot(
+                peer,
+                if has_arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure },
+            );
+        }
+    }
+
+    /// Asks for the state after the current entry.
+    pub(crate) fn backup(&mut self) -> oneshot::Receiver<Image> {
+        let (sender, image) = oneshot::channel();
+        self.snapshots.backups.extend((!self.is_stopped).then_some(sender));
+        image
     }
 
     /// Begins a new cluster with the durable file of [`Image::first`].
@@ -90,7 +135,8 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         message.set_msg_type(MessageType::MsgSnapshot);
         self.raw.raft.step(message).expect("an empty node must accept a snapshot");
         self.raw.raft.become_follower(header.term, raft::INVALID_ID);
-        self.raw.raft.election_elapsed = 2 * usize::from(ELECTION_TICKS);
+        self.raw.raft.election_elapsed = 1;
+        self.timer.expire();
     }
 
     /// Returns the index of a snapshot to load. Pass its state to [`Self::handle_restored`].
@@ -130,10 +176,27 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     /// Drops the old state, so that the node never has two in memory.
     pub(super) fn begin_restore(&mut self, index: u64) {
         self.state = State::default();
-        self.committed.clear();
+        self.committed = Committed::default();
+        self.abandon_sent_calls();
+        self.feed.fail(&WatchError::Lagged);
         self.snapshots.index = index;
-        self.snapshots.log_bytes = 0;
+        self.snapshots.began_at_bytes = self.snapshots.log_bytes;
+        self.snapshots.generations = vec![(index, self.snapshots.log_bytes)];
         self.snapshots.restore = Restore::Due;
+    }
+
+    /// Whether the node would drop the snapshot of a leader.
+    pub(crate) fn refuses_snapshots(&self) -> bool {
+        self.is_restoring() || !self.takes_part()
+    }
+
+    fn snapshot_interval(&self) -> u64 {
+        self.options.snapshot_bytes.max(self.snapshots.file_bytes / 2).min(u64::MAX / 2)
+    }
+
+    fn image(&self) -> Image {
+        let term = self.raw.store().term(self.state.applied());
+        self.state.image(term.expect("the log must have the applied entry"))
     }
 }
 

@@ -1,12 +1,15 @@
 //! The replicated state, and the entries that change it. docs/replica-format.md has their bytes.
 
-use raft::eraftpb::{ConfChange, ConfChangeType, Entry, Snapshot};
+use bytes::{Buf, Bytes};
+use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType, Snapshot};
 use samestep_emission::{Change, Index, Outbox};
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
+use crate::intake::GROUP_HEADER_BYTES;
 use crate::machine::{Events, Machine};
 use crate::members::Members;
+use crate::records::{self, encode};
 
 /// Everything that is equal on all nodes after the same entry.
 #[derive(Default)]
@@ -15,6 +18,21 @@ pub struct State<M> {
     /// Also has the index of the last applied entry.
     pub(crate) outbox: Outbox,
     pub(crate) members: Members,
+    pub(crate) ledger: Ledger,
+}
+
+/// The numbers of the replicated state.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Ledger {
+    pub(crate) time_ms: u64,
+    pub(crate) version: u32,
+    /// The position of the last event.
+    pub(crate) events: u64,
+    /// The number of comparisons of the states.
+    pub(crate) checks: u64,
+    /// The index and the member of the last change of membership, until a [`Note::Settled`] follows it.
+    pub(crate) unsettled: Option<(u64, u64)>,
+    pub(crate) restored_index: Option<u64>,
 }
 
 /// The first record of a snapshot.
@@ -28,8 +46,35 @@ pub struct Header {
 /// The state after one entry, while it is written.
 pub struct Image {
     pub(crate) header: Header,
+    pub(crate) ledger: Ledger,
     pub(crate) outbox: Vec<u8>,
     pub(crate) parts: Box<dyn Iterator<Item = Vec<u8>>>,
+}
+
+/// An entry that the leader writes by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Note {
+    /// The time of the later commands, in milliseconds since 1970.
+    Time(u64),
+    /// All members have run this version of the machine.
+    Version(u32),
+    /// The change of membership at this index is committed. Each holder of the note knows that, also after a restart.
+    Settled(u64),
+    /// Each node computes the digest of its state.
+    Check,
+}
+
+/// An entry while it is applied. A group of commands may take several turns.
+pub(crate) struct Applying<R> {
+    pub(super) entry: Entry,
+    /// The records of the commands that are left.
+    rest: Bytes,
+    /// The calls of `expire` that the entry may still make.
+    expiries_left: u32,
+    /// Exists if a caller on this node waits for them.
+    pub(super) replies: Option<Vec<Option<R>>>,
+    /// Whether the entry has called the machine.
+    pub(super) is_change: bool,
 }
 
 impl Header {
@@ -45,12 +90,9 @@ impl Header {
 }
 
 impl Image {
-    /// The state of a new cluster. It counts as entry 1, so each other node begins with a snapshot of the leader.
+    /// The state of a new cluster.
     pub fn first<M: Machine>(members: Members) -> Self {
-        let mut state = State::<M> { members, ..State::default() };
-        let upgraded = state.outbox.apply_entry(Index::new(1), &Outbox::upgrade_record());
-        assert!(matches!(upgraded, Ok(Ok(_))), "a new outbox must accept the upgrade record");
-        state.image(1)
+        State::<M>::default().into_first_image(members, 0)
     }
 }
 
@@ -59,62 +101,215 @@ impl<M: Machine> State<M> {
         self.outbox.applied().get()
     }
 
+    /// Begins a cluster with this machine, and without watches. The image counts as entry 1, so each other node begins
+    /// with a snapshot of the leader.
+    pub(crate) fn into_first_image(self, members: Members, version: u32) -> Image {
+        let ledger = Ledger {
+            version: self.ledger.version.max(version),
+            checks: 0,
+            unsettled: None,
+            restored_index: Some(self.applied()).filter(|index| *index > 0),
+            ..self.ledger
+        };
+        let mut state = Self { machine: self.machine, outbox: Outbox::default(), members, ledger };
+        let upgraded = state.outbox.apply_entry(Index::new(1), &Outbox::upgrade_record());
+        assert!(matches!(upgraded, Ok(Ok(_))), "a new outbox must accept the upgrade record");
+        state.image(1)
+    }
+
     /// `term` is that of the last applied entry.
     pub(super) fn image(&self, term: u64) -> Image {
         let header = Header { index: self.applied(), term, members: self.members.clone() };
-        Image { header, outbox: self.outbox.snapshot(), parts: self.machine.snapshot() }
+        Image { header, ledger: self.ledger, outbox: self.outbox.snapshot(), parts: self.machine.snapshot() }
     }
 
-    /// Applies an entry that does not change the membership. Returns the reply to a command.
-    pub(super) fn apply(&mut self, entry: &Entry, events: &mut Events) -> Result<Option<M::Reply>, Error> {
-        let index = Index::new(entry.index);
-        let outcome = match entry.data.split_first() {
-            None => self.outbox.skip(index).map(|()| None),
-            Some((&COMMAND, command)) => {
-                let is_watched = self.outbox.subscriptions().len() > 0;
-                events.reset(if is_watched { self.outbox.limits().payload_bytes_max } else { 0 });
-                let reply = self.machine.apply(command, events);
-                self.outbox.emit_all(index, &events.to_emit()).map(|emitted| {
-                    emitted.expect("a watch must be evicted, instead of rejecting an event");
-                    Some(reply)
-                })
+    /// Applies all of `entry`, for a state that has no node.
+    pub(crate) fn replay(&mut self, entry: Entry) -> Result<(), Error> {
+        let mut events = Events::default();
+        let mut applying = self.begin(entry, &mut events)?;
+        self.run(&mut applying, &mut events, &mut || false)?;
+        self.finish(&applying, &events, |_| {})
+    }
+
+    /// Applies `entry`, unless it is a group. Call [`Self::run`] and [`Self::finish`] after it.
+    pub(super) fn begin(&mut self, entry: Entry, events: &mut Events) -> Result<Applying<M::Reply>, Error> {
+        events.reset(self.ledger.time_ms, self.ledger.version);
+        let mut applying =
+            Applying { entry, rest: Bytes::new(), expiries_left: 0, replies: None, is_change: false };
+        let Applying { entry, rest, expiries_left, is_change, .. } = &mut applying;
+        let unsupported = Error::Unsupported { index: entry.index };
+        if entry.get_entry_type() != EntryType::EntryNormal {
+            self.apply_membership(entry.index, &conf_change(entry).ok_or(unsupported)?)?;
+            return Ok(applying);
+        }
+        match entry.data.first() {
+            None | Some(&OUTBOX) => {}
+            Some(&COMMAND) => {
+                self.machine.apply(&entry.data[1..], events);
+                // A snapshot of version 1 has no count of its events, so no node counts those of that version.
+                events.count = 0;
+                *is_change = true;
             }
+            Some(&GROUP) if entry.data.len() >= GROUP_HEADER_BYTES => {
+                *rest = entry.data.slice(GROUP_HEADER_BYTES..);
+                *is_change = true;
+            }
+            Some(_) => {
+                let note = note(entry).ok_or(unsupported)?;
+                self.apply_note(note)?;
+                events.reset(self.ledger.time_ms, self.ledger.version);
+                *expiries_left = if matches!(note, Note::Time(_)) { EXPIRIES_MAX } else { 0 };
+            }
+        }
+        Ok(applying)
+    }
+
+    /// Calls the machine for a group or a time, until `must_pause`. Returns whether the entry has no work left.
+    pub(super) fn run(
+        &mut self,
+        applying: &mut Applying<M::Reply>,
+        events: &mut Events,
+        must_pause: &mut impl FnMut() -> bool,
+    ) -> Result<bool, Error> {
+        while applying.expiries_left > 0 && self.is_due(self.ledger.time_ms) {
+            applying.expiries_left -= 1;
+            applying.is_change = true;
+            self.machine.expire(events);
+            if must_pause() {
+                return Ok(false);
+            }
+        }
+        let mut rest = &applying.rest[..];
+        while !rest.is_empty() {
+            let command =
+                records::take(&mut rest).ok_or(Error::Unsupported { index: applying.entry.index })?;
+            let reply = self.machine.apply(command, events);
+            if let Some(replies) = &mut applying.replies {
+                replies.push(Some(reply));
+            }
+            if must_pause() {
+                break;
+            }
+        }
+        applying.rest.advance(applying.rest.len() - rest.len());
+        Ok(applying.rest.is_empty())
+    }
+
+    /// Passes the entry and its events to the outbox. Calls `notify` with each topic that a watch may have.
+    pub(super) fn finish(
+        &mut self,
+        applying: &Applying<M::Reply>,
+        events: &Events,
+        mut notify: impl FnMut(samestep_emission::Target),
+    ) -> Result<(), Error> {
+        let (entry, index) = (&applying.entry, Index::new(applying.entry.index));
+        self.ledger.events += events.count;
+        let outcome = if let Some(record) = body(entry, OUTBOX) {
             // A change is rejected if it has become obsolete, such as the acknowledgement of a removed watch.
-            Some((&OUTBOX, record)) => self.outbox.apply_entry(index, record).map(|_| None),
-            Some(_) => return Err(Error::Unsupported { index: entry.index }),
+            self.outbox.apply_entry(index, record).map(drop)
+        } else if applying.is_change && self.is_watched() {
+            let events = events.to_emit(self.outbox.limits().payload_bytes_max);
+            events.chunk_by(|one, other| one.0 == other.0).for_each(|run| notify(run[0].0));
+            let emitted = self.outbox.emit_all(index, &events);
+            emitted.map(|emitted| emitted.expect("a watch must be evicted, instead of rejecting an event"))
+        } else {
+            self.outbox.skip(index)
         };
         outcome.map_err(|_| Error::Unsupported { index: entry.index })
     }
 
+    pub(super) fn is_watched(&self) -> bool {
+        self.outbox.subscriptions().len() > 0
+    }
+
+    /// Whether the machine's deadline has passed at `time_ms`.
+    pub(super) fn is_due(&self, time_ms: u64) -> bool {
+        let time = std::time::UNIX_EPOCH + std::time::Duration::from_millis(time_ms);
+        self.machine.deadline().is_some_and(|deadline| deadline <= time)
+    }
+
+    fn apply_note(&mut self, note: Note) -> Result<(), Error> {
+        match note {
+            Note::Time(time_ms) => self.ledger.time_ms = self.ledger.time_ms.max(time_ms),
+            Note::Version(version) => {
+                check_version::<M>(version)?;
+                self.ledger.version = self.ledger.version.max(version);
+            }
+            Note::Settled(index) => {
+                self.ledger.unsettled = self.ledger.unsettled.filter(|(at, _)| *at > index)
+            }
+            Note::Check => self.ledger.checks += 1,
+        }
+        Ok(())
+    }
+
     /// Applies `change`, whose context is the new state of its member.
-    pub(super) fn apply_membership(&mut self, index: u64, change: &ConfChange) -> Result<(), Error> {
-        let unsupported = Error::Unsupported { index };
+    fn apply_membership(&mut self, index: u64, change: &ConfChange) -> Result<(), Error> {
         if change.get_change_type() == ConfChangeType::RemoveNode {
             self.members.current.remove(&change.node_id);
             self.members.removed.insert(change.node_id);
         } else {
-            let Ok(member) = postcard::from_bytes(&change.context) else { return Err(unsupported) };
-            self.members.current.insert(change.node_id, member);
+            let seat = postcard::from_bytes(&change.context).map_err(|_| Error::Unsupported { index })?;
+            self.members.current.insert(change.node_id, seat);
         }
-        self.outbox.skip(Index::new(index)).map_err(|_| unsupported)
+        self.ledger.unsettled = Some((index, change.node_id));
+        Ok(())
     }
 }
 
-pub(super) fn command_entry(command: &[u8]) -> Entry {
-    Entry { data: [&[COMMAND], command].concat().into(), ..Entry::default() }
+pub(crate) fn check_version<M: Machine>(needed: u32) -> Result<(), Error> {
+    if needed <= M::VERSION { Ok(()) } else { Err(Error::Outdated { version: M::VERSION, needed }) }
+}
+
+/// Fills in the header of a group. `origin` is the incarnation of its node, which numbers its groups.
+pub(super) fn seal_group(mut data: Vec<u8>, origin: u64, number: u64) -> Bytes {
+    data[0] = GROUP;
+    data[1..GROUP_HEADER_BYTES].copy_from_slice([origin, number].map(u64::to_le_bytes).as_flattened());
+    data.into()
+}
+
+/// The origin and the number of the group that `entry` has, if any.
+pub(super) fn group_id(entry: &Entry) -> Option<(u64, u64)> {
+    let (origin, rest) = body(entry, GROUP)?.split_first_chunk()?;
+    Some((u64::from_le_bytes(*origin), u64::from_le_bytes(*rest.first_chunk()?)))
+}
+
+pub(super) fn entry(data: impl Into<Bytes>) -> Entry {
+    Entry { data: data.into(), ..Entry::default() }
+}
+
+pub(super) fn note_entry(note: Note) -> Entry {
+    entry(encode(&(NOTE, note)))
+}
+
+pub(super) fn note(entry: &Entry) -> Option<Note> {
+    postcard::from_bytes(body(entry, NOTE)?).ok()
 }
 
 pub(super) fn outbox_entry(change: &Change<'_>) -> Entry {
     let mut data = vec![OUTBOX];
     change.encode(&mut data).expect("a change of a node must be within the limits of its format");
-    Entry { data: data.into(), ..Entry::default() }
+    entry(data)
 }
 
 /// The outbox's change that `entry` has, if any.
 pub(super) fn outbox_change(entry: &Entry) -> Option<Change<'_>> {
-    Change::decode(entry.data.strip_prefix(&[OUTBOX])?).ok()
+    Change::decode(body(entry, OUTBOX)?).ok()
 }
 
-// The first byte of an entry.
+pub(super) fn conf_change(entry: &Entry) -> Option<ConfChange> {
+    let is_change = entry.get_entry_type() == EntryType::EntryConfChange;
+    is_change.then(|| protobuf::Message::parse_from_bytes(&entry.data).ok())?
+}
+
+fn body(entry: &Entry, kind: u8) -> Option<&[u8]> {
+    entry.data.strip_prefix(&[kind]).filter(|_| entry.get_entry_type() == EntryType::EntryNormal)
+}
+
+/// Maximum number of calls of `expire` for one time. It lets a node continue if a machine never clears its deadline.
+const EXPIRIES_MAX: u32 = 1 << 20;
+// The first byte of an entry. Only version 1 has written the first kind.
 const COMMAND: u8 = 1;
 const OUTBOX: u8 = 2;
+const GROUP: u8 = 3;
+const NOTE: u8 = 4;

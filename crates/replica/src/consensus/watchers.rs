@@ -1,132 +1,215 @@
 //! The leader's side of the watches: it delivers their events, and removes those that are too slow or abandoned.
 
+use std::cell::Cell;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
-use samestep_emission::{
-    Answer, Change, ClientId, Connection, Leadership, Output, Relay, RelayOptions, ResumeToken, Seq,
-    SubscriptionId, Term, Tick,
-};
+use samestep_emission::{Change, ClientId, Fingerprint, OverflowPolicy, Seq, SubscriptionId, Target, Token};
+use samestep_local_sync::{CancelToken, Notify};
 use samestep_provider_traits::StorageProvider;
+use serde::{Deserialize, Serialize};
 
 use super::Core;
+use super::leader::Applied;
+use crate::error::CallError;
 use crate::machine::Machine;
 use crate::options::{EVENT_BYTES_MIN, Options};
-use crate::queue::Queue;
-use crate::records;
 
 pub(super) struct Watchers {
-    pub(super) relay: Relay,
-    connected: BTreeMap<SubscriptionId, Watcher>,
+    connected: BTreeMap<SubscriptionId, Rc<Watcher>>,
+    topics: BTreeMap<Fingerprint, Rc<Notify>>,
     /// The tick since which each other watch is known to be disconnected.
     absent_since: BTreeMap<SubscriptionId, u64>,
     expiry_ticks: u64,
     swept_at: u64,
 }
 
-/// Dropping it ends its connection.
-struct Watcher {
-    connection: Connection,
-    queue: Rc<Queue>,
+/// The connection of a watch. Its task takes the events from the outbox, where all watches share them.
+pub(crate) struct Watcher {
+    subscription: SubscriptionId,
+    /// The numbers of the last event that was sent, and of the last one that was acknowledged.
+    sent: Cell<u64>,
+    acked: Cell<u64>,
+    pub(crate) has_events: Rc<Notify>,
+    pub(crate) closed: CancelToken,
 }
 
-impl Drop for Watcher {
-    fn drop(&mut self) {
-        self.queue.closed.cancel();
+/// A watch, by its random name and its topic.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct WatchId {
+    pub(crate) name: u128,
+    pub(crate) fingerprint: u64,
+}
+
+/// The place of a watch after an event.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Cursor {
+    /// The number of the event in its watch.
+    pub(crate) seq: u64,
+    /// The hash of the log's history at the event, or 0 if it is unknown.
+    pub(crate) history: u64,
+}
+
+impl WatchId {
+    fn client(self) -> ClientId {
+        ClientId::new(self.name.to_le_bytes()).expect("16 bytes must be a valid name")
     }
 }
 
 impl Watchers {
-    pub(super) fn new(term: Term, options: &Options, now: u64) -> Self {
-        let ticks =
-            |millis: u128| u64::try_from(millis / options.tick().as_millis()).unwrap_or(u64::MAX).max(1);
-        // TCP loses no delivery. The relay resends only after it has lost an acknowledgement.
-        let relay = RelayOptions::default().window_entries(8192).resend_ticks_min(ticks(2000));
+    pub(super) fn new(options: &Options, now: u64) -> Self {
+        let expiry_ticks = options.watch_expiry.as_millis() / options.tick().as_millis();
         Self {
-            relay: Relay::new(term, relay.resend_ticks_max(ticks(16_000)))
-                .expect("the options must be in range"),
             connected: BTreeMap::new(),
+            topics: BTreeMap::new(),
             absent_since: BTreeMap::new(),
-            expiry_ticks: ticks(options.watch_expiry.as_millis()),
+            expiry_ticks: u64::try_from(expiry_ticks).unwrap_or(u64::MAX).max(1),
             swept_at: now,
+        }
+    }
+
+    pub(super) fn notify(&self, target: Target) {
+        if let Target::Topic(fingerprint) = target
+            && let Some(topic) = self.topics.get(&fingerprint)
+        {
+            topic.notify_all();
         }
     }
 }
 
+impl Drop for Watchers {
+    fn drop(&mut self) {
+        self.connected.values().for_each(|watcher| watcher.closed.cancel());
+    }
+}
+
 impl<M: Machine, S: StorageProvider> Core<M, S> {
-    /// Answers a watcher, whose deliveries then go to `queue`. Returns `None` if this node's answer could be outdated.
-    pub(crate) fn handle_watcher(
+    /// Adds the watch `id`, unless it exists.
+    pub(crate) fn subscribe(&mut self, id: WatchId) -> Result<Applied, CallError> {
+        if self.state.outbox.subscriptions().len() >= WATCHES_MAX {
+            return Err(CallError::Invalid(format!("the cluster has {WATCHES_MAX} watches: cancel some")));
+        }
+        let (fingerprint, token) = (Fingerprint::new(id.fingerprint), Token::new([0; 16]));
+        let client = id.client();
+        self.propose_change(&Change::Subscribe {
+            client: client.as_bytes(),
+            fingerprint,
+            token,
+            stall: OverflowPolicy::Evict,
+        })?;
+        Ok(self.submit_now())
+    }
+
+    pub(crate) fn unsubscribe(&mut self, id: WatchId) -> Result<Applied, CallError> {
+        self.check_leads()?;
+        if let Some(removal) = self.find_watch(id).and_then(|found| self.state.outbox.removal(found)) {
+            self.propose_change(&removal)?;
+        }
+        Ok(self.submit_now())
+    }
+
+    /// Connects the watch `id`. Returns the place after which its events continue, which is later than `after` if some
+    /// are lost. Returns `None` if the watch is gone, or has seen another history.
+    pub(crate) fn connect_watch(
         &mut self,
-        client: &ClientId,
-        token: ResumeToken,
-        queue: &Rc<Queue>,
-    ) -> Option<(Answer, ResumeToken, Option<Connection>)> {
-        let (watchers, now) = (self.watchers.as_mut()?, Tick::new(self.ticks));
-        let (answer, token) =
-            watchers.relay.handle_resume(&self.state.outbox, client, token, Leadership::Assumed, now).ok()?;
-        let connection =
-            watchers.relay.connection(token.subscription()).filter(|_| answer != Answer::NotFound);
-        if let Some(connection) = connection {
-            watchers.absent_since.remove(&token.subscription());
-            watchers.connected.insert(token.subscription(), Watcher { connection, queue: Rc::clone(queue) });
+        id: WatchId,
+        after: Cursor,
+    ) -> Result<Option<(Cursor, Rc<Watcher>)>, CallError> {
+        self.check_leads()?;
+        let found =
+            self.find_watch(id).and_then(|found| Some((found, self.state.outbox.subscription(found)?)));
+        let (Some((subscription, watch)), Some(leader)) = (found, &mut self.leader) else { return Ok(None) };
+        let seq = after.seq.max(watch.floor().get());
+        let Some(history) = watch.history_hash(Seq::new(seq)) else { return Ok(None) };
+        if seq == after.seq && ![0, history].contains(&after.history) {
+            return Ok(None);
         }
-        Some((answer, token, connection))
+        let watchers = &mut leader.watchers;
+        let watcher = Rc::new(Watcher {
+            subscription,
+            sent: Cell::new(seq),
+            acked: Cell::new(watch.floor().get()),
+            has_events: Rc::clone(watchers.topics.entry(watch.fingerprint()).or_default()),
+            closed: CancelToken::new(),
+        });
+        watchers.absent_since.remove(&subscription);
+        if let Some(old) = watchers.connected.insert(subscription, Rc::clone(&watcher)) {
+            old.closed.cancel();
+        }
+        Ok(Some((Cursor { seq, history }, watcher)))
     }
 
-    pub(crate) fn handle_ack(&mut self, connection: Connection, through: Seq) {
-        let Some(watchers) = &mut self.watchers else { return };
-        if let Ok(Some(change)) =
-            watchers.relay.handle_ack(&self.state.outbox, connection.subscription(), through)
-        {
-            let _repeated_after_a_resend = self.propose_change(&change);
-        }
+    pub(crate) fn has_events(&self, watcher: &Watcher) -> bool {
+        let watch = self.state.outbox.subscription(watcher.subscription);
+        watch.is_some_and(|watch| watch.emitted().get() > watcher.sent.get())
     }
 
-    pub(crate) fn handle_watcher_left(&mut self, connection: Connection) {
-        let Some(watchers) = &mut self.watchers else { return };
-        watchers.relay.handle_close(connection);
-        if watchers.connected.get(&connection.subscription()).is_some_and(|own| own.connection == connection)
-        {
-            watchers.connected.remove(&connection.subscription());
+    /// Passes the history and the bytes of the next events to `send`, until that returns `false`.
+    pub(crate) fn take_events(&self, watcher: &Watcher, mut send: impl FnMut(u64, &Arc<[u8]>) -> bool) {
+        let Some(watch) = self.state.outbox.subscription(watcher.subscription) else { return };
+        if watcher.sent.get() < watch.floor().get() {
+            // The watcher connects again, and the answer names its loss.
+            return watcher.closed.cancel();
         }
-    }
-
-    /// Moves the events that are due to the queues of their watchers.
-    pub(crate) fn deliver(&mut self) {
-        let (Some(watchers), now) = (&mut self.watchers, Tick::new(self.ticks)) else { return };
-        while let Some(output) = watchers.relay.poll(&mut self.state.outbox, now) {
-            match output {
-                Output::DeliverWithToken { delivery, token } => {
-                    let Some(watcher) = watchers.connected.get(&delivery.subscription) else { continue };
-                    let is_queued = watcher.queue.push(|out| {
-                        records::push(out, |out| out.extend(token.to_bytes()));
-                        delivery.encode(out);
-                    });
-                    if !is_queued {
-                        watchers.relay.handle_send_failure(watcher.connection, delivery.seq, now);
-                    }
-                }
-                // The watcher connects again, and the answer names its loss.
-                Output::Overtaken { subscription } => drop(watchers.connected.remove(&subscription)),
-                _ => {}
+        while let Some(event) = watch.event(Seq::new(watcher.sent.get() + 1)) {
+            watcher.sent.set(event.seq.get());
+            if !send(watch.history_hash(event.seq).unwrap_or(0), event.payload) {
+                break;
             }
         }
     }
 
-    /// Call it at each tick. It visits all watches only if they exceed their limit, and eight times per expiry.
-    pub(crate) fn sweep_watches(&mut self) {
+    pub(crate) fn handle_ack(&mut self, watcher: &Watcher, through: u64) {
+        if (watcher.acked.get() + 1..=watcher.sent.get()).contains(&through) {
+            let change =
+                Change::Acknowledge { subscription: watcher.subscription, through: Seq::new(through) };
+            if self.propose_change(&change).is_ok() {
+                watcher.acked.set(through);
+            }
+        }
+    }
+
+    /// Whether the pending events have reached a quarter of the limit of all watches.
+    pub(crate) fn are_watches_behind(&self) -> bool {
+        self.pending_event_memory() > self.options.watch_bytes_max / 2
+    }
+
+    /// It visits the disconnected watches only if all exceed their limit, and eight times per expiry.
+    pub(super) fn sweep_watches(&mut self) {
+        let Some(leader) = &mut self.leader else { return };
+        // A connection that is stuck must not keep an event that the outbox has dropped.
+        leader.watchers.connected.retain(|id, watcher| {
+            if self
+                .state
+                .outbox
+                .subscription(*id)
+                .is_none_or(|watch| watcher.sent.get() < watch.floor().get())
+            {
+                watcher.closed.cancel();
+            }
+            !watcher.closed.is_cancelled()
+        });
+        leader.watchers.topics.retain(|_, topic| Rc::strong_count(topic) > 1);
         for change in self.evictions().into_iter().chain(self.expiries()) {
             let _repeated_by_a_later_sweep = self.propose_change(&change);
         }
     }
 
+    fn find_watch(&self, id: WatchId) -> Option<SubscriptionId> {
+        self.state.outbox.find(&id.client(), Fingerprint::new(id.fingerprint))
+    }
+
+    /// Shared payloads count once, and each further reference to them counts 64 bytes.
+    fn pending_event_memory(&self) -> u64 {
+        self.state.outbox.pending_bytes().max(self.state.outbox.pending_entries() * EVENT_BYTES_MIN / 4)
+    }
+
     /// Drops the largest backlogs, until the others fit into the limit of all watches.
     fn evictions(&self) -> Vec<Change<'static>> {
-        let (outbox, bytes_max) = (&self.state.outbox, 2 * self.options.watch_bytes_max);
-        // Shared payloads count once, and each further reference to them counts 64 bytes.
-        let used = outbox.pending_bytes().max(outbox.pending_entries() * EVENT_BYTES_MIN / 4);
-        if used <= bytes_max || !self.serves() {
+        let outbox = &self.state.outbox;
+        if self.pending_event_memory() <= 2 * self.options.watch_bytes_max {
             return Vec::new();
         }
         let mut watches: Vec<_> =
@@ -148,7 +231,9 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         let (outbox, now) = (&self.state.outbox, self.ticks);
         let is_due =
             |watchers: &&mut Watchers| now > watchers.swept_at.saturating_add(watchers.expiry_ticks / 8);
-        let Some(watchers) = self.watchers.as_mut().filter(is_due) else { return Vec::new() };
+        let Some(watchers) = self.leader.as_mut().map(|leader| &mut leader.watchers).filter(is_due) else {
+            return Vec::new();
+        };
         watchers.swept_at = now;
         let absent =
             outbox.subscriptions().map(|(id, _)| id).filter(|id| !watchers.connected.contains_key(id));
@@ -160,5 +245,6 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     }
 }
 
+const WATCHES_MAX: usize = 1 << 16;
 /// Maximum number of evictions, and of removals, per sweep.
 const CHANGES_MAX: usize = 1 << 14;

@@ -1,7 +1,7 @@
 //! The file of a snapshot, as blocks with checksums. One block at a time is in memory.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use samestep_provider_traits::{File, OpenOptions, StorageProvider};
 
@@ -9,7 +9,7 @@ use super::{Directory, LATER_RELEASE};
 use crate::error::Error;
 use crate::records::SEQUENCE_BYTES_MAX;
 
-/// A file that gets the name of a snapshot once it is complete and durable.
+/// A file that gets its name once it is complete and durable.
 pub(crate) struct BlockWriter<'a, S: StorageProvider> {
     directory: &'a Directory<S>,
     path: PathBuf,
@@ -28,9 +28,13 @@ pub(crate) struct BlockReader<S: StorageProvider> {
 }
 
 impl<S: StorageProvider> Directory<S> {
-    /// `name` is [`MADE`] or [`RECEIVED`].
-    pub(crate) async fn write_blocks(&self, name: &str) -> Result<BlockWriter<'_, S>, Error> {
-        let path = self.path.join(name);
+    /// Begins the file of a leader's snapshot.
+    pub(crate) async fn receive_blocks(&self) -> Result<BlockWriter<'_, S>, Error> {
+        self.write_blocks(self.path.join(RECEIVED)).await
+    }
+
+    /// `path` is the name of the file until it is complete.
+    pub(super) async fn write_blocks(&self, path: PathBuf) -> Result<BlockWriter<'_, S>, Error> {
         // The last write of an abandoned transfer may still be in flight, so its file is not used again.
         self.remove(&path).await?;
         let file = self.storage.open(&path, OpenOptions::read_write().create_new().mode(0o600)).await;
@@ -40,22 +44,18 @@ impl<S: StorageProvider> Directory<S> {
         Ok(writer)
     }
 
-    /// Returns `None` if a newer snapshot has replaced the one at `index`.
-    pub(crate) async fn read_blocks(&self, index: u64) -> Result<Option<BlockReader<S>>, Error> {
-        let path = self.snapshot_path(index);
+    /// Returns `None` if the file is missing, for example because a newer snapshot has replaced it.
+    pub(crate) async fn read_blocks(&self, path: PathBuf) -> Result<Option<BlockReader<S>>, Error> {
         let file = match self.storage.open(&path, OpenOptions::read_only()).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => opened.map_err(|error| Error::storage(&path, error))?,
         };
         let mut reader = BlockReader { path, file, len: 0, checksum: 0 };
         let magic = reader.read(MAGIC.len()).await?;
-        let version_at = MAGIC.len() - 2;
-        if magic == MAGIC {
-            Ok(Some(reader))
-        } else if magic.starts_with(&MAGIC[..version_at]) && (b'2'..=b'9').contains(&magic[version_at]) {
-            Err(Error::storage(reader.path, LATER_RELEASE))
-        } else {
-            Err(reader.corrupt())
+        match magic.strip_prefix(&MAGIC[..MAGIC.len() - 2]) {
+            Some([b'1' | b'2', b'\n']) => Ok(Some(reader)),
+            Some([b'3'..=b'9', _]) => Err(Error::storage(reader.path, LATER_RELEASE)),
+            _ => Err(reader.corrupt()),
         }
     }
 }
@@ -68,16 +68,20 @@ impl<S: StorageProvider> BlockWriter<'_, S> {
         self.append([&len, &self.checksum.to_le_bytes(), block].concat()).await
     }
 
-    /// Makes the file durable as the snapshot at `index`, and returns its length.
-    pub(crate) async fn finish(mut self, index: u64) -> Result<u64, Error> {
+    /// Makes the file durable under the name `target`, and returns its length.
+    pub(crate) async fn finish(mut self, target: &Path) -> Result<u64, Error> {
         self.write(&[]).await?;
         let (directory, path) = (self.directory, &self.path);
         let finished = async {
             self.file.sync_data().await?;
-            directory.storage.rename(path, &directory.snapshot_path(index)).await?;
-            directory.storage.sync_dir(&directory.path).await
+            directory.storage.rename(path, target).await?;
+            directory.storage.sync_dir(target.parent().unwrap_or(Path::new(""))).await
         };
-        finished.await.map(|()| self.len).map_err(|error| Error::storage(path, error))
+        let finished = finished.await;
+        if finished.is_err() {
+            let _removed_at_the_next_start = directory.remove(path).await;
+        }
+        finished.map(|()| self.len).map_err(|error| Error::storage(path, error))
     }
 
     async fn append(&mut self, bytes: Vec<u8>) -> Result<(), Error> {
@@ -113,7 +117,7 @@ impl<S: StorageProvider> BlockReader<S> {
     }
 
     pub(super) fn corrupt(&self) -> Error {
-        let problem = format!("it is corrupt before byte {}: replace this node with a new member", self.len);
+        let problem = format!("it is corrupt or cut before byte {}", self.len);
         Error::storage(&self.path, problem)
     }
 
@@ -137,7 +141,7 @@ fn chained(before: u32, len: [u8; 4], block: &[u8]) -> u32 {
 }
 
 pub(super) const MADE: &str = "made.partial";
-pub(crate) const RECEIVED: &str = "received.partial";
-const MAGIC: &[u8] = b"samestep replica snapshot 1\n";
+pub(super) const RECEIVED: &str = "received.partial";
+const MAGIC: &[u8] = b"samestep replica snapshot 2\n";
 /// One sync of a large file would delay those of the log for seconds.
 const SYNC_BYTES: u64 = 8 << 20;

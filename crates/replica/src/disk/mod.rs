@@ -1,17 +1,22 @@
 //! A node's directory: its identity, its log and its snapshots. docs/replica-format.md has their bytes.
 
 pub(crate) mod blocks;
+mod mark;
+mod restore;
 mod snapshot;
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use samestep_provider_traits::{NewEntry, SeededRandom, StorageProvider};
+use raft::Storage;
+use samestep_provider_traits::{NewEntry, Providers, SeededRandom, StorageProvider};
 use samestep_wal::{Index, LocalWal, LogId, StateRecord};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::consensus::doubt::{Promises, Standing};
 use crate::consensus::state::{Header, State};
-use crate::consensus::{Core, LOG, Store};
+use crate::consensus::{Core, LOG, Recovered, Store};
 use crate::entropy;
 use crate::error::Error;
 use crate::machine::Machine;
@@ -30,7 +35,7 @@ pub struct Directory<S> {
 pub(crate) struct Identity {
     pub(crate) id: u64,
     pub(crate) directory: u128,
-    /// The directory of the founder with the lowest id. `None` until the node has met its cluster.
+    /// The directory of the founder that has begun the cluster. `None` until the node has met its cluster.
     pub(crate) cluster: Option<u128>,
 }
 
@@ -41,27 +46,36 @@ impl<S: StorageProvider> Directory<S> {
     ///
     /// See [`Error`].
     pub async fn open<M: Machine>(
-        world: &impl samestep_provider_traits::Providers<Storage = S>,
+        world: &impl Providers<Storage = S>,
         options: &Options,
     ) -> Result<(Self, Core<M, S>), Error> {
         options.validate()?;
         let this = Self { storage: world.storage().clone(), path: options.dir.clone() };
         let random = entropy::stream(world, &options.id.to_string());
         this.create().await.map_err(|error| Error::storage(&this.path, error))?;
-        let path = this.path.join(LOG);
-        let segment_bytes = (options.snapshot_bytes / 4).clamp(16 << 10, 64 << 20).next_multiple_of(4096);
-        let log_id = LogId::new(entropy::unique(&random).to_le_bytes());
-        let log_options = samestep_wal::Options::default().new_log_id(log_id).segment_bytes(segment_bytes);
-        let opened = Box::pin(LocalWal::open(this.storage.clone(), world.task(), &path, log_options)).await;
-        let (log, _) = opened.map_err(|error| Error::storage(&path, error))?;
+        let (path, log) = (this.path.join(LOG), this.open_log(world, options, &random).await?);
         let newest = this.clean_up().await?;
         this.claim(&log, options.id, newest.is_some(), &random).await?;
-        let (header, state, bytes) = match newest {
+        let mut standing = this.read_slot(&log, STANDING)?.unwrap_or_default();
+        if let Standing::Diverged(index) = standing {
+            return Err(Error::Diverged { id: options.id, index });
+        }
+        let (header, state, snapshot_bytes) = match newest {
             Some(index) => this.load(index).await?,
             None => (Header::default(), State::default(), 0),
         };
-        let store = Box::pin(Store::open(log, header.to_snapshot())).await;
-        let core = store.and_then(|store| Core::new(options, store, (state, bytes), random));
+        let store = Box::pin(Store::open(log.clone(), header.to_snapshot())).await;
+        let store = store.map_err(|error| Error::log(&path, error))?;
+        let kept = kept_promises(&store).map_err(|error| Error::log(&path, error))?;
+        let mark =
+            this.read_mark().await?.filter(|mark| mark.commit <= kept.commit && mark.vote <= kept.vote);
+        if mark.is_none() {
+            standing = Standing::InDoubt;
+            this.store_standing(&log, standing).await?;
+            this.write_mark(Promises::default()).await?;
+        }
+        let commit = mark.map_or(0, |mark| mark.commit);
+        let core = Core::new(options, Recovered { store, state, snapshot_bytes, commit, standing }, random);
         Ok((this, core.map_err(|error| Error::log(path, error))?))
     }
 
@@ -78,17 +92,51 @@ impl<S: StorageProvider> Directory<S> {
     }
 
     pub(crate) fn identity(&self, log: &LocalWal<S>) -> Result<Option<Identity>, Error> {
-        let Some(record) = log.state(IDENTITY) else { return Ok(None) };
-        let identity = postcard::from_bytes(&record.payload).ok().filter(|_| record.aux == VERSION);
-        identity.map(Some).ok_or_else(|| Error::storage(&self.path, LATER_RELEASE))
+        self.read_slot(log, IDENTITY)
     }
 
     pub(crate) async fn store_identity(&self, log: &LocalWal<S>, identity: Identity) -> Result<(), Error> {
-        let record = StateRecord { index: Index::new(0), aux: VERSION, payload: encode(&identity) };
-        log.put_state(IDENTITY, record).await.map_err(|error| Error::storage(self.path.join(LOG), error))
+        self.write_slot(log, IDENTITY, encode(&identity)).await
     }
 
-    /// Checks that the directory belongs to node `id`, or gives a new one its identity.
+    pub(crate) async fn store_standing(&self, log: &LocalWal<S>, standing: Standing) -> Result<(), Error> {
+        // After a restart, the node needs the answers of its peers again.
+        let standing = if standing == Standing::CatchingUp { Standing::InDoubt } else { standing };
+        self.write_slot(log, STANDING, encode(&standing)).await
+    }
+
+    pub(crate) fn snapshot_path(&self, index: u64) -> PathBuf {
+        self.path.join(format!("{SNAPSHOT}{index:020}"))
+    }
+
+    async fn open_log(
+        &self,
+        world: &impl Providers,
+        options: &Options,
+        random: &SeededRandom,
+    ) -> Result<LocalWal<S>, Error> {
+        let path = self.path.join(LOG);
+        let segment_bytes = (options.snapshot_bytes / 4).clamp(16 << 10, 64 << 20).next_multiple_of(4096);
+        let log_id = LogId::new(entropy::unique(random).to_le_bytes());
+        let log_options = samestep_wal::Options::default().new_log_id(log_id).segment_bytes(segment_bytes);
+        let log_options = log_options.buffer_bytes(GROUP_BYTES);
+        let opened = Box::pin(LocalWal::open(self.storage.clone(), world.task(), &path, log_options)).await;
+        Ok(opened.map_err(|error| Error::storage(&path, error))?.0)
+    }
+
+    fn read_slot<T: DeserializeOwned>(&self, log: &LocalWal<S>, slot: u16) -> Result<Option<T>, Error> {
+        let Some(record) = log.state(slot) else { return Ok(None) };
+        let value = postcard::from_bytes(&record.payload).ok().filter(|_| record.aux <= VERSION);
+        value.map(Some).ok_or_else(|| Error::storage(&self.path, LATER_RELEASE))
+    }
+
+    async fn write_slot(&self, log: &LocalWal<S>, slot: u16, payload: Vec<u8>) -> Result<(), Error> {
+        let record = StateRecord { index: Index::new(0), aux: VERSION, payload };
+        log.put_state(slot, record).await.map_err(|error| Error::storage(self.path.join(LOG), error))
+    }
+
+    /// Checks that the directory belongs to node `id`, or gives a new one its identity. A new directory, and one of
+    /// version 1, gets its first mark.
     async fn claim(
         &self,
         log: &LocalWal<S>,
@@ -96,18 +144,20 @@ impl<S: StorageProvider> Directory<S> {
         has_snapshot: bool,
         random: &SeededRandom,
     ) -> Result<(), Error> {
-        match self.identity(log)? {
-            Some(identity) if identity.id == id => Ok(()),
-            Some(Identity { id: owner, .. }) => Err(Error::Options(format!(
-                "the directory {} belongs to node {owner}: give node {id} a directory of its own",
-                self.path.display()
-            ))),
-            None if has_snapshot => Err(Error::LostDirectory { id }),
-            None => {
-                self.store_identity(log, Identity { id, directory: entropy::unique(random), cluster: None })
-                    .await
+        let identity = match self.identity(log)? {
+            Some(Identity { id: owner, .. }) if owner != id => {
+                return Err(Error::Options(format!(
+                    "the directory {} belongs to node {owner}: give node {id} a directory of its own",
+                    self.path.display()
+                )));
             }
-        }
+            Some(_) if log.state(IDENTITY).is_some_and(|record| record.aux == VERSION) => return Ok(()),
+            Some(identity) => identity,
+            None if has_snapshot => return Err(Error::LostDirectory { id }),
+            None => Identity { id, directory: entropy::unique(random), cluster: None },
+        };
+        self.write_mark(Promises::default()).await?;
+        self.store_identity(log, identity).await
     }
 
     async fn create(&self) -> io::Result<()> {
@@ -150,14 +200,19 @@ impl<S: StorageProvider> Directory<S> {
             _ => Ok(()),
         }
     }
+}
 
-    fn snapshot_path(&self, index: u64) -> PathBuf {
-        self.path.join(format!("{SNAPSHOT}{index:020}"))
-    }
+/// The most that a log can have promised.
+fn kept_promises<S: StorageProvider>(store: &Store<S>) -> raft::Result<Promises> {
+    let hard_state = store.initial_state()?.hard_state;
+    Ok(Promises { commit: store.last_index()?, vote: (hard_state.term, hard_state.vote != raft::INVALID_ID) })
 }
 
 const SNAPSHOT: &str = "snapshot-";
 /// The state slot of the identity. Its `aux` field has the version of the directory's format.
 const IDENTITY: u16 = 2;
-const VERSION: u64 = 1;
+const STANDING: u16 = 3;
+const VERSION: u64 = 2;
+/// The log writes up to this many bytes with one sync.
+const GROUP_BYTES: usize = 8 << 20;
 const LATER_RELEASE: &str = "a later release of samestep-replica has written it: upgrade this node";

@@ -1,11 +1,13 @@
-//! The records of a snapshot: its header, the outbox, and the parts of the machine.
+//! The records of a snapshot: its header, the ledger, the outbox, and the parts of the machine. A backup is a snapshot.
+
+use std::path::{Path, PathBuf};
 
 use samestep_emission::Outbox;
 use samestep_provider_traits::StorageProvider;
 
 use super::Directory;
 use super::blocks::MADE;
-use crate::consensus::state::{Header, Image, State};
+use crate::consensus::state::{Header, Image, Ledger, State, check_version};
 use crate::error::Error;
 use crate::machine::Machine;
 use crate::records::{self, encode};
@@ -15,63 +17,94 @@ impl<S: StorageProvider> Directory<S> {
     ///
     /// # Errors
     ///
-    /// [`Error::Storage`] or [`Error::Machine`].
+    /// [`Error::Storage`].
     pub async fn save(&self, image: Image) -> Result<(Header, u64), Error> {
-        let Image { header, outbox, parts } = image;
-        let mut file = self.write_blocks(MADE).await?;
-        let outbox = outbox.chunks(BLOCK_BYTES).map(|chunk| (OUTBOX, chunk.to_vec()));
-        let all = [(HEADER, encode(&header))].into_iter().chain(outbox).chain(parts.map(|part| (PART, part)));
-        let mut block = Vec::new();
-        for (kind, bytes) in all {
-            if bytes.len() > PART_BYTES_MAX {
-                let problem = format!("a part has {} bytes, but may have at most 8 MiB", bytes.len());
-                return Err(Error::Machine {
-                    index: header.index,
-                    source: Box::<dyn std::error::Error + Send + Sync>::from(problem).into(),
-                });
-            }
-            if block.len() >= BLOCK_BYTES {
-                file.write(&block).await?;
-                block.clear();
-            }
-            records::push(&mut block, |out| {
-                out.push(kind);
-                out.extend(bytes);
-            });
-        }
-        file.write(&block).await?;
-        let bytes = file.finish(header.index).await?;
-        Ok((header, bytes))
+        let path = self.snapshot_path(image.header.index);
+        self.write_image(image, self.path.join(MADE), &path).await
     }
 
     /// Reads the snapshot at `index`. Returns its header, its state, and the length of its file.
     ///
     /// # Errors
     ///
-    /// [`Error::Storage`] or [`Error::Machine`].
+    /// [`Error::Storage`], [`Error::Machine`] or [`Error::Outdated`].
     pub async fn load<M: Machine>(&self, index: u64) -> Result<(Header, State<M>, u64), Error> {
-        let missing = || Error::storage(self.snapshot_path(index), "the file is missing");
-        let mut file = self.read_blocks(index).await?.ok_or_else(missing)?;
-        let (mut header, mut outbox, mut machine) = (None::<Header>, Vec::new(), M::default());
-        while let Some(block) = file.next().await? {
-            let mut rest = &block[..];
-            while !rest.is_empty() {
-                match records::take(&mut rest).and_then(<[u8]>::split_first) {
-                    Some((&HEADER, bytes)) => header = postcard::from_bytes(bytes).ok(),
-                    Some((&OUTBOX, bytes)) => outbox.extend_from_slice(bytes),
-                    Some((&PART, bytes)) => {
-                        machine
-                            .restore(bytes)
-                            .map_err(|error| Error::Machine { index, source: error.into() })?;
-                    }
-                    _ => return Err(file.corrupt()),
+        let loaded = self.read_image(self.snapshot_path(index)).await?;
+        if loaded.0.index != index {
+            return Err(Error::storage(self.snapshot_path(index), "it is corrupt, or was renamed"));
+        }
+        Ok(loaded)
+    }
+
+    /// Writes the file `partial`, and renames it to `path`.
+    pub(crate) async fn write_image(
+        &self,
+        image: Image,
+        partial: PathBuf,
+        path: &Path,
+    ) -> Result<(Header, u64), Error> {
+        let Image { header, ledger, outbox, parts } = image;
+        let mut file = self.write_blocks(partial).await?;
+        let own = [(HEADER, encode(&header)), (LEDGER, encode(&ledger)), (OUTBOX, outbox)];
+        let mut block = Vec::new();
+        for (kind, bytes) in own.into_iter().chain(parts.map(|part| (PART, part))) {
+            let mut rest = &bytes[..];
+            loop {
+                if block.len() >= BLOCK_BYTES {
+                    file.write(&block).await?;
+                    block.clear();
+                }
+                let piece;
+                (piece, rest) = rest.split_at(rest.len().min(BLOCK_BYTES));
+                records::push(&mut block, |out| {
+                    out.push(if rest.is_empty() { kind } else { PIECE });
+                    out.extend_from_slice(piece);
+                });
+                if rest.is_empty() {
+                    break;
                 }
             }
         }
-        let header = header.filter(|header| header.index == index).ok_or_else(|| file.corrupt())?;
+        file.write(&block).await?;
+        Ok((header, file.finish(path).await?))
+    }
+
+    pub(super) async fn read_image<M: Machine>(
+        &self,
+        path: PathBuf,
+    ) -> Result<(Header, State<M>, u64), Error> {
+        let missing = Error::storage(&path, "the file is missing");
+        let mut file = self.read_blocks(path).await?.ok_or(missing)?;
+        let (mut header, mut ledger) = (Header::default(), Ledger::default());
+        let (mut outbox, mut machine, mut pieces) = (Vec::new(), M::default(), Vec::new());
+        while let Some(block) = file.next().await? {
+            let mut rest = &block[..];
+            while !rest.is_empty() {
+                let record = records::take(&mut rest).and_then(<[u8]>::split_first);
+                let (&kind, mut bytes) = record.ok_or_else(|| file.corrupt())?;
+                if kind == PIECE || !pieces.is_empty() {
+                    pieces.extend_from_slice(bytes);
+                    bytes = &pieces;
+                }
+                match kind {
+                    PIECE => continue,
+                    HEADER => header = postcard::from_bytes(bytes).map_err(|_| file.corrupt())?,
+                    LEDGER => {
+                        ledger = postcard::from_bytes(bytes).map_err(|_| file.corrupt())?;
+                        check_version::<M>(ledger.version)?;
+                    }
+                    OUTBOX => outbox.extend_from_slice(bytes),
+                    PART => machine
+                        .restore(bytes)
+                        .map_err(|error| Error::Machine { index: header.index, source: error.into() })?,
+                    _ => return Err(file.corrupt()),
+                }
+                pieces.clear();
+            }
+        }
         let outbox = Outbox::restore(&outbox).map_err(|error| Error::storage(&file.path, error))?;
         let members = header.members.clone();
-        Ok((header, State { machine, outbox, members }, file.len))
+        Ok((header, State { machine, outbox, members, ledger }, file.len))
     }
 }
 
@@ -79,6 +112,8 @@ impl<S: StorageProvider> Directory<S> {
 const HEADER: u8 = 1;
 const OUTBOX: u8 = 2;
 const PART: u8 = 3;
-/// A block ends with the record that reaches this size.
+/// The next record continues this one.
+const PIECE: u8 = 4;
+const LEDGER: u8 = 5;
+/// Maximum length of a piece. A block ends with the record that reaches this size.
 const BLOCK_BYTES: usize = 256 << 10;
-const PART_BYTES_MAX: usize = 8 << 20;

@@ -1,20 +1,23 @@
-//! Frames on a TCP connection. Each has a tag that proves the cluster's secret, its connection and its position.
+//! Frames on an encrypted TCP connection. A frame is one or more messages of Noise.
 
 use std::io;
-use std::ops::Range;
+use std::rc::Rc;
 use std::time::Duration;
 
-use hmac::{Hmac, KeyInit, Mac};
-use samestep_provider_traits::{NetworkProvider, Providers, TcpStream, TimeProvider};
+use bytes::Bytes;
+use samestep_provider_traits::{IoBuf, IoBufMut, NetworkProvider, Providers, TcpStream, TimeProvider};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use sha2::Sha256;
+use snow::StatelessTransportState;
 
+use super::handshake;
 use super::protocol::{Request, Response};
-use crate::queue::Queue;
+use super::queue::{Frame, Queue};
 use crate::records::{SEQUENCE_BYTES_MAX, encode};
 
-type Stream<P> = <<P as Providers>::Network as NetworkProvider>::TcpStream;
+pub(crate) type Stream<P> = <<P as Providers>::Network as NetworkProvider>::TcpStream;
 
+/// After an error or a dropped future, the half that had it is unusable.
 pub(crate) struct Channel<P: Providers> {
     pub(crate) sender: Sender<P>,
     pub(crate) reader: Reader<P>,
@@ -22,171 +25,238 @@ pub(crate) struct Channel<P: Providers> {
 
 pub(crate) struct Sender<P: Providers> {
     stream: Stream<P>,
-    tags: Tags,
+    noise: Rc<StatelessTransportState>,
+    nonce: u64,
+    /// The short parts that share the next message.
+    plain: Vec<u8>,
+    /// Its first `filled` bytes are messages. It keeps its length, so that it is zeroed only once.
+    output: Vec<u8>,
+    filled: usize,
+    /// The sender writes once it has this many bytes.
+    write_bytes: usize,
 }
 
 pub(crate) struct Reader<P: Providers> {
     stream: Stream<P>,
-    tags: Tags,
+    noise: Rc<StatelessTransportState>,
+    nonce: u64,
     input: Vec<u8>,
-    /// The body of the last frame, in `input`.
-    body: Range<usize>,
-    /// The bytes of `input` before this offset belong to frames that were returned.
+    /// The bytes of `input` before this offset are decrypted.
     start: usize,
-    /// The buffer of the read in flight, which is lost if that is dropped.
-    chunk: Vec<u8>,
-}
-
-/// The tags of one direction.
-struct Tags {
-    session: Hmac<Sha256>,
-    frames: u64,
+    frame_bytes_max: usize,
 }
 
 impl<P: Providers> Channel<P> {
-    /// Connects, and exchanges `request` for its response.
+    /// Connects with the first of `secrets` that the peer accepts, and exchanges `request` for its response.
     pub(crate) async fn call(
         world: &P,
         address: &str,
-        (secret, nonce): (&[u8], u128),
+        secrets: &[Vec<u8>],
         request: &Request,
     ) -> io::Result<(Self, Response)> {
-        let stream = world.time().timeout(CONNECT_TIMEOUT, world.network().connect_to(address)).await??;
-        let exchange = async {
-            let mut channel = Self::open(stream, secret, nonce, true).await?;
-            channel.sender.send(&encode(request)).await?;
-            let response = channel.reader.next_value().await?;
-            Ok((channel, response))
-        };
-        world.time().timeout(HANDSHAKE_TIMEOUT, exchange).await?
+        let time = world.time();
+        for secret in secrets {
+            let stream = time.timeout(CONNECT_TIMEOUT, world.network().connect_to(address)).await??;
+            let handshake = Box::pin(handshake::connect(&stream, secret));
+            let Some(noise) = time.timeout(CONNECT_TIMEOUT, handshake).await?? else { continue };
+            let mut channel = Self::new(stream, noise);
+            channel.allow_large_frames();
+            channel.sender.send_value(request).await?;
+            let response = channel.reader.next_value(time, SILENCE_MAX).await?;
+            return Ok((channel, response));
+        }
+        Err(invalid("the peer has another secret"))
     }
 
-    /// Exchanges nonces, and then an empty frame, with which each side proves that it has the secret.
-    pub(crate) async fn open(
+    /// Also returns the offset of the caller's secret in `secrets`.
+    pub(crate) async fn accept<'a>(
         stream: Stream<P>,
-        secret: &[u8],
-        nonce: u128,
-        is_caller: bool,
-    ) -> io::Result<Self> {
+        secrets: impl Iterator<Item = &'a Vec<u8>>,
+    ) -> io::Result<(Self, usize)> {
+        let (noise, offset) = Box::pin(handshake::accept(&stream, secrets)).await?;
+        Ok((Self::new(stream, noise), offset))
+    }
+
+    /// Only a node may send large frames.
+    pub(crate) fn allow_large_frames(&mut self) {
+        self.reader.frame_bytes_max = SEQUENCE_BYTES_MAX;
+        self.sender.write_bytes = BUFFER_BYTES;
+    }
+
+    /// Lets the peer take no byte for `time`, instead of a few seconds.
+    pub(crate) fn allow_pauses(&self, time: Duration) {
+        self.sender.stream.set_user_timeout(time);
+    }
+
+    fn new(stream: Stream<P>, noise: StatelessTransportState) -> Self {
         stream.set_user_timeout(SILENCE_MAX);
-        let (sent, own) = stream.write_all([MAGIC, &nonce.to_le_bytes()].concat()).await;
-        sent?;
-        let (read, other) = stream.read_exact(Vec::with_capacity(own.len())).await;
-        read?;
-        if !other.starts_with(MAGIC) {
-            return Err(invalid(
-                "the peer is no node of samestep-replica, or has another version of its protocol",
-            ));
+        let noise = Rc::new(noise);
+        Self {
+            sender: Sender {
+                stream: stream.clone(),
+                noise: Rc::clone(&noise),
+                nonce: 0,
+                plain: Vec::new(),
+                output: Vec::new(),
+                filled: 0,
+                write_bytes: PLAIN_BYTES_MAX,
+            },
+            reader: Reader {
+                stream,
+                noise,
+                nonce: 0,
+                input: Vec::new(),
+                start: 0,
+                frame_bytes_max: 16 << 10,
+            },
         }
-        let nonces = if is_caller { [own, other] } else { [other, own] };
-        let session =
-            Hmac::new_from_slice(secret).expect("HMAC must accept any key").chain_update(nonces.concat());
-        let tags = |is_from_caller| Tags {
-            session: session.clone().chain_update([u8::from(is_from_caller)]),
-            frames: 0,
-        };
-        let mut sender = Sender { stream: stream.clone(), tags: tags(is_caller) };
-        let mut reader = Reader {
-            stream,
-            tags: tags(!is_caller),
-            input: Vec::new(),
-            body: 0..0,
-            start: 0,
-            chunk: Vec::new(),
-        };
-        sender.send(&[]).await?;
-        reader.next().await?;
-        Ok(Self { sender, reader })
     }
 }
 
 impl<P: Providers> Sender<P> {
-    /// If the future is dropped, the connection is unusable.
-    pub(crate) async fn send(&mut self, body: &[u8]) -> io::Result<()> {
-        assert!(body.len() <= SEQUENCE_BYTES_MAX, "a frame must be within its limit");
-        let len = u32::try_from(body.len()).expect("checked above").to_le_bytes();
-        let tag = self.tags.next(body).finalize().into_bytes();
-        self.stream.write_all([&len, body, &tag].concat()).await.0
+    pub(crate) async fn send_value(&mut self, value: &impl Serialize) -> io::Result<()> {
+        self.send(&encode(value).into()).await
     }
 
-    /// Sends the records of `queue` until the connection fails, and an empty frame after each `interval` without one.
-    pub(crate) async fn pump(&mut self, time: &P::Time, queue: &Queue, interval: Duration) -> io::Error {
+    pub(crate) async fn send(&mut self, frame: &Frame) -> io::Result<()> {
+        assert!(frame.len() <= SEQUENCE_BYTES_MAX, "a frame must be within its limit");
+        self.plain.extend(u32::try_from(frame.len()).expect("checked above").to_le_bytes());
+        for piece in frame.parts().flat_map(|part| part.chunks(PLAIN_BYTES_MAX)) {
+            // A long piece is encrypted from the buffer that it shares with the log and with other connections.
+            let is_long = piece.len() >= LONG_BYTES;
+            if is_long || self.plain.len() + piece.len() > PLAIN_BYTES_MAX {
+                self.seal_plain();
+            }
+            if is_long {
+                self.seal(piece);
+            } else {
+                self.plain.extend_from_slice(piece);
+            }
+            if self.filled >= self.write_bytes {
+                self.write().await?;
+            }
+        }
+        self.seal_plain();
+        self.write().await
+    }
+
+    /// Sends an empty frame, and frees the buffers.
+    pub(crate) async fn ping(&mut self) -> io::Result<()> {
+        self.plain = Vec::new();
+        self.output = Vec::new();
+        self.send(&Frame::default()).await
+    }
+
+    /// Sends the frames of `queue` until the connection fails, and an empty one after each idle second.
+    pub(crate) async fn pump(&mut self, time: &P::Time, queue: &Queue) -> io::Error {
         loop {
-            let _or_idle = time.timeout(interval, queue.wait()).await;
-            if let Err(error) = self.send(&queue.take()).await {
+            let sent = match time.timeout(PING_INTERVAL, queue.next()).await {
+                Ok(frame) => self.send(&frame).await,
+                Err(_) => self.ping().await,
+            };
+            if let Err(error) = sent {
                 return error;
             }
         }
     }
+
+    fn seal_plain(&mut self) {
+        let mut plain = std::mem::take(&mut self.plain);
+        if !plain.is_empty() {
+            self.seal(&plain);
+            plain.clear();
+        }
+        self.plain = plain;
+    }
+
+    fn seal(&mut self, plain: &[u8]) {
+        let len =
+            u16::try_from(plain.len() + TAG_BYTES).expect("a message must be within the limit of Noise");
+        let end = self.filled + 2 + usize::from(len);
+        if self.output.len() < end {
+            self.output.resize(end, 0);
+        }
+        let (header, message) = self.output[self.filled..end].split_at_mut(2);
+        header.copy_from_slice(&len.to_le_bytes());
+        self.noise.write_message(self.nonce, plain, message).expect("the buffer must fit the message");
+        self.nonce += 1;
+        self.filled = end;
+    }
+
+    async fn write(&mut self) -> io::Result<()> {
+        if self.filled == 0 {
+            return Ok(());
+        }
+        let output = std::mem::take(&mut self.output).slice(0..std::mem::take(&mut self.filled));
+        let (written, output) = self.stream.write_all(output).await;
+        self.output = output.into_inner();
+        written
+    }
 }
 
 impl<P: Providers> Reader<P> {
-    /// Returns the body of the next frame. If the future is dropped, nothing is lost.
-    pub(crate) async fn next(&mut self) -> io::Result<&[u8]> {
-        while !self.take_frame()? {
-            self.receive().await?;
+    /// Returns the body of the next frame, in a buffer of its own. Fails if no byte arrives for the time `silence`.
+    pub(crate) async fn next(&mut self, time: &P::Time, silence: Duration) -> io::Result<Bytes> {
+        let mut frame = Vec::new();
+        loop {
+            while !self.decrypt(&mut frame)? {
+                time.timeout(silence, self.receive()).await??;
+            }
+            let len = frame.first_chunk().map(|len| u32::from_le_bytes(*len) as usize);
+            let len = 4 + len.filter(|len| *len <= self.frame_bytes_max).ok_or_else(|| invalid(MALFORMED))?;
+            match len.checked_sub(frame.len()) {
+                Some(0) => return Ok(Bytes::from(frame).split_off(4)),
+                Some(rest) => frame.reserve_exact(rest + TAG_BYTES),
+                None => return Err(invalid(MALFORMED)),
+            }
         }
-        Ok(self.body())
     }
 
-    /// Like [`Self::next`], but fails if no byte arrives for the time `silence`.
-    pub(crate) async fn next_within(&mut self, time: &P::Time, silence: Duration) -> io::Result<&[u8]> {
-        while !self.take_frame()? {
-            time.timeout(silence, self.receive()).await??;
+    /// Skips the empty frames of a peer that is still working.
+    pub(crate) async fn next_value<T: DeserializeOwned>(
+        &mut self,
+        time: &P::Time,
+        silence: Duration,
+    ) -> io::Result<T> {
+        loop {
+            let frame = self.next(time, silence).await?;
+            if !frame.is_empty() {
+                return postcard::from_bytes(&frame).map_err(|_| invalid(MALFORMED));
+            }
         }
-        Ok(self.body())
     }
 
-    pub(crate) async fn next_value<T: DeserializeOwned>(&mut self) -> io::Result<T> {
-        postcard::from_bytes(self.next().await?).map_err(|_| invalid(MALFORMED))
+    /// Waits for the end of a connection on which the peer sends nothing.
+    pub(crate) async fn ended(&mut self) {
+        let _any_outcome_ends_it = self.receive().await;
     }
 
-    /// The body of the last frame, until the next call.
-    pub(crate) fn body(&self) -> &[u8] {
-        &self.input[self.body.clone()]
-    }
-
-    fn take_frame(&mut self) -> io::Result<bool> {
-        self.body = 0..0;
-        let Some((len, rest)) = self.input[self.start..].split_first_chunk::<4>() else { return Ok(false) };
-        let len = u32::from_le_bytes(*len) as usize;
-        // A peer without the secret cannot make this side hold more than one read.
-        if len > if self.tags.frames == 0 { 0 } else { SEQUENCE_BYTES_MAX } {
-            return Err(invalid(MALFORMED));
-        }
-        let Some(tag) = rest.get(len..len + TAG_BYTES) else { return Ok(false) };
-        if self.tags.next(&rest[..len]).verify_slice(tag).is_err() {
-            return Err(invalid("the peer has another secret, or a frame was altered"));
-        }
-        self.body = self.start + 4..self.start + 4 + len;
-        self.start = self.body.end + TAG_BYTES;
+    /// Appends the next message to `frame`. Returns `false` if it has not arrived yet.
+    fn decrypt(&mut self, frame: &mut Vec<u8>) -> io::Result<bool> {
+        let Some((len, rest)) = self.input[self.start..].split_first_chunk() else { return Ok(false) };
+        let Some(message) = rest.get(..u16::from_le_bytes(*len).into()) else { return Ok(false) };
+        let offset = frame.len();
+        frame.resize(offset + message.len(), 0);
+        let len = self.noise.read_message(self.nonce, message, &mut frame[offset..]);
+        frame.truncate(offset + len.map_err(|_| invalid("a frame was altered on its way"))?);
+        self.nonce += 1;
+        self.start += 2 + message.len();
         Ok(true)
     }
 
     async fn receive(&mut self) -> io::Result<()> {
-        self.input.drain(..std::mem::take(&mut self.start));
+        let mut input = std::mem::take(&mut self.input);
         // An idle connection keeps little memory, and a busy one needs few reads.
-        if self.input.is_empty() {
-            self.input.shrink_to(CHUNK_BYTES_MAX);
-        }
-        let mut chunk = std::mem::take(&mut self.chunk);
-        let wanted = (2 * chunk.len()).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
-        chunk.clear();
-        chunk.reserve_exact(wanted);
-        let (count, chunk) = self.stream.read(chunk).await;
+        let wanted = (2 * input.len()).clamp(1 << 10, BUFFER_BYTES);
+        input.drain(..std::mem::take(&mut self.start));
+        input.reserve_exact(wanted.saturating_sub(input.len()));
+        let room = input.len()..input.capacity();
+        let (count, input) = self.stream.read(input.slice_mut(room)).await;
+        self.input = input.into_inner();
         if count? == 0 {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the peer has closed the connection"));
         }
-        self.input.extend_from_slice(&chunk);
-        self.chunk = chunk;
         Ok(())
-    }
-}
-
-impl Tags {
-    fn next(&mut self, body: &[u8]) -> Hmac<Sha256> {
-        self.frames += 1;
-        self.session.clone().chain_update(self.frames.to_le_bytes()).chain_update(body)
     }
 }
 
@@ -198,9 +268,10 @@ pub(crate) fn invalid(problem: impl Into<String>) -> io::Error {
 pub(crate) const MALFORMED: &str = "the peer has sent a malformed frame";
 /// A connection between nodes ends after this time without a sign of the peer.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
-pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-const MAGIC: &[u8] = b"samestep replica 1\n";
-const TAG_BYTES: usize = 32;
-const CHUNK_BYTES_MIN: usize = 1 << 10;
-const CHUNK_BYTES_MAX: usize = 256 << 10;
+pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// The limit of the connect, and that of the handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
+const TAG_BYTES: usize = 16;
+const PLAIN_BYTES_MAX: usize = u16::MAX as usize - TAG_BYTES;
+const LONG_BYTES: usize = 8 << 10;
+const BUFFER_BYTES: usize = 256 << 10;

@@ -1,4 +1,6 @@
 //! Connections between nodes, and from watchers. docs/replica-format.md has the protocol.
 
 pub(crate) mod channel;
+mod handshake;
 pub(crate) mod protocol;
+pub(crate) mod queue;

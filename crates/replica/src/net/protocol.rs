@@ -1,31 +1,50 @@
-//! The first frame of a connection in each direction.
+//! The first frame of a connection in each direction, and the records between peers. A later release may append fields
+//! and variants.
 
-use samestep_emission::ClientId;
+use std::io;
+
+use bytes::Bytes;
+use protobuf::Message as _;
+use raft::eraftpb::Message;
 use serde::{Deserialize, Serialize};
 
+use super::channel::{MALFORMED, invalid};
+use super::queue::Frame;
+use crate::consensus::peers::Status;
+use crate::consensus::watchers::{Cursor, WatchId};
 use crate::disk::Identity;
-use crate::members::Member;
+use crate::members::Seat;
+use crate::records::{self, encode};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
     /// Asks for [`Response::Identity`].
     Identify,
-    /// Frames of Raft's messages follow.
-    Raft(Greeting),
+    /// Frames of [`Record`]s follow.
+    Link(Greeting, Lane),
     /// A frame with Raft's message follows, then one for each block of the file, and an empty one.
     Snapshot(Greeting),
-    /// Starts the watch `name` if there is no token. Frames of acknowledgements follow.
-    Watch { name: u128, topic: Vec<u8>, token: Option<Vec<u8>> },
-    /// Removes the watch `name`.
-    Cancel { name: u128, topic: Vec<u8> },
+    /// Starts the watch if there is no cursor. Frames of acknowledgements follow.
+    Watch(WatchId, Option<Cursor>),
+    /// Removes the watch.
+    Cancel(WatchId),
+    /// A frame with an id and an optional address follows. It adds or moves that member, or removes it.
+    Change { cluster: u128 },
+}
+
+/// A node has two connections to each peer, so that no heartbeat or vote waits behind entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Lane {
+    Control,
+    Entries,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Greeting {
     pub(crate) cluster: u128,
-    pub(crate) from: Member,
+    pub(crate) from: Seat,
     /// The node that the caller expects.
-    pub(crate) to: Member,
+    pub(crate) to: Seat,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,52 +54,115 @@ pub(crate) enum Response {
     Refused(String),
     /// The caller is no member any more.
     Removed,
-    Identity {
-        identity: Identity,
-        founders: Vec<(u64, String)>,
-    },
+    Identity(Introduction),
     NotLeading {
         leader: Option<String>,
     },
-    /// Frames of deliveries follow. An empty one shows that the node still leads.
+    /// Frames of the events after `after` follow. An empty one shows that the node still leads.
     Watching {
-        answer: Vec<u8>,
-        token: Vec<u8>,
+        after: Cursor,
         members: Vec<String>,
     },
+    /// The watch does not exist.
+    Gone,
+    Busy,
+    /// The change may have taken effect.
+    Unknown,
 }
 
-/// The outbox's name for the watch `name`.
-pub(crate) fn client(name: u128) -> ClientId {
-    ClientId::new(name.to_le_bytes()).expect("16 bytes must be a valid name")
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Introduction {
+    pub(crate) identity: Identity,
+    pub(crate) founders: Vec<(u64, String)>,
+    /// That of the node's machine.
+    pub(crate) version: u32,
+    /// Whether the node has a state to restore.
+    pub(crate) restores: bool,
 }
+
+pub(crate) enum Record {
+    Message(Message),
+    Status(Status),
+}
+
+impl Record {
+    /// The data of each entry follows its message as a record of its own, so that no one copies it.
+    pub(crate) fn write(self, frame: &mut Frame) {
+        match self {
+            Self::Status(status) => {
+                records::push(&mut frame.tail, |out| out.extend(encode(&(STATUS, status))))
+            }
+            Self::Message(mut message) => {
+                let data: Vec<Bytes> = message.entries.iter_mut().map(|entry| entry.take_data()).collect();
+                records::push(&mut frame.tail, |out| {
+                    out.push(MESSAGE);
+                    out.reserve(message.compute_size() as usize);
+                    message.write_to_vec(out).expect("a vector must accept all bytes");
+                });
+                for data in &data {
+                    frame.push_record(data, || data.clone());
+                }
+            }
+        }
+    }
+
+    /// Removes the first record from `frame`. Skips the kinds of later releases.
+    pub(crate) fn take(frame: &mut Bytes) -> io::Result<Option<Self>> {
+        while let Some(record) = records::take_shared(frame) {
+            match record.split_first() {
+                Some((&STATUS, bytes)) => {
+                    return Ok(Some(Self::Status(
+                        postcard::from_bytes(bytes).map_err(|_| invalid(MALFORMED))?,
+                    )));
+                }
+                Some((&MESSAGE, bytes)) => {
+                    let mut message = Message::parse_from_bytes(bytes).map_err(|_| invalid(MALFORMED))?;
+                    for entry in &mut message.entries {
+                        entry.data = records::take_shared(frame).ok_or_else(|| invalid(MALFORMED))?;
+                    }
+                    return Ok(Some(Self::Message(message)));
+                }
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+}
+
+// The first byte of a record.
+const MESSAGE: u8 = 1;
+const STATUS: u8 = 2;
 
 #[cfg(test)]
 mod tests {
-    use super::{Greeting, Identity, Member, Request, Response};
+    use super::{Cursor, Greeting, Identity, Introduction, Lane, Request, Response, Seat, WatchId};
     use crate::records::encode;
 
     /// Nodes of two releases work together during an upgrade.
     #[test]
-    fn version_1_keeps_its_bytes() {
-        let member = |id| Member { id, address: "a:1".into(), is_voter: true, directory: 9 };
-        let greeting = || Greeting { cluster: 300, from: member(1), to: member(2) };
+    fn version_2_keeps_its_bytes() {
+        let seat = |id| Seat { id, address: "a:1".into(), is_voter: true, directory: 9 };
+        let greeting = || Greeting { cluster: 300, from: seat(1), to: seat(2) };
         let identity = Identity { id: 1, directory: 2, cluster: Some(3) };
+        let introduction = Introduction { identity, founders: Vec::new(), version: 4, restores: true };
+        let (watch, after) = (WatchId { name: 5, fingerprint: 6 }, Cursor { seq: 7, history: 8 });
         for (found, expected) in [
             (encode(&Request::Identify), &b"\0"[..]),
-            (encode(&Request::Raft(greeting())), b"\x01\xac\x02\x01\x03a:1\x01\x09\x02\x03a:1\x01\x09"),
+            (
+                encode(&Request::Link(greeting(), Lane::Entries)),
+                b"\x01\xac\x02\x01\x03a:1\x01\x09\x02\x03a:1\x01\x09\x01",
+            ),
             (encode(&Request::Snapshot(greeting()))[..1].to_vec(), b"\x02"),
-            (encode(&Request::Watch { name: 5, topic: b"t".into(), token: None }), b"\x03\x05\x01t\0"),
-            (encode(&Request::Cancel { name: 5, topic: b"t".into() }), b"\x04\x05\x01t"),
+            (encode(&Request::Watch(watch, Some(after))), b"\x03\x05\x06\x01\x07\x08"),
+            (encode(&Request::Cancel(watch)), b"\x04\x05\x06"),
+            (encode(&Request::Change { cluster: 1 }), b"\x05\x01"),
             (encode(&Response::Accepted), b"\0"),
             (encode(&Response::Refused("r".into())), b"\x01\x01r"),
             (encode(&Response::Removed), b"\x02"),
-            (encode(&Response::Identity { identity, founders: Vec::new() }), b"\x03\x01\x02\x01\x03\0"),
+            (encode(&Response::Identity(introduction)), b"\x03\x01\x02\x01\x03\0\x04\x01"),
             (encode(&Response::NotLeading { leader: None }), b"\x04\0"),
-            (
-                encode(&Response::Watching { answer: vec![7], token: vec![8], members: Vec::new() }),
-                b"\x05\x01\x07\x01\x08\0",
-            ),
+            (encode(&Response::Watching { after, members: Vec::new() }), b"\x05\x07\x08\0"),
+            (encode(&[Response::Gone, Response::Busy, Response::Unknown]), b"\x06\x07\x08"),
         ] {
             assert_eq!(found, expected);
         }

@@ -6,7 +6,7 @@ use super::Node;
 use crate::disk::Identity;
 use crate::error::Error;
 use crate::machine::Machine;
-use crate::members::Member;
+use crate::members::Seat;
 use crate::net::protocol::{Greeting, Response};
 
 impl<M: Machine, P: Providers> Node<M, P> {
@@ -25,13 +25,17 @@ impl<M: Machine, P: Providers> Node<M, P> {
             self.identity.get().cluster
         };
         match own_cluster {
+            // A node of the cluster that this one replaces may still run.
+            None if self.options.restore_from.is_some() => {
+                Ok(Response::Refused(format!("node {id} begins a new cluster")))
+            }
             None => Err(Error::LostDirectory { id }),
             Some(own) if own != *cluster => {
                 Ok(Response::Refused(format!("node {id} belongs to another cluster")))
             }
             Some(_) if self.was_removed(from.id) => Ok(Response::Removed),
             Some(_) => {
-                self.greeted.borrow_mut().extend([from, to].map(|member| (member.id, member.clone())));
+                self.greeted.borrow_mut().extend([from, to].map(|seat| (seat.id, seat.clone())));
                 Ok(Response::Accepted)
             }
         }
@@ -52,15 +56,20 @@ impl<M: Machine, P: Providers> Node<M, P> {
 
     /// The greeting for `peer`, if this node knows both ends.
     pub(super) fn greeting(&self, peer: u64) -> Option<Greeting> {
-        let from = self.member(self.options.id)?;
-        Some(Greeting { cluster: self.identity.get().cluster?, from, to: self.member(peer)? })
+        let mut from = self.seat(self.options.id)?;
+        if let Some(address) = self.options.address(from.id) {
+            from.address.clone_from(address);
+        }
+        Some(Greeting { cluster: self.identity.get().cluster?, from, to: self.seat(peer)? })
     }
 
+    /// A removed node stops, so it must learn of its removal only after a majority has.
     pub(super) fn was_removed(&self, id: u64) -> bool {
-        self.core.borrow().state.members.removed.contains(&id)
+        let core = self.core.borrow();
+        core.state.members.removed.contains(&id) && core.is_settled(id)
     }
 
-    fn member(&self, id: u64) -> Option<Member> {
+    pub(super) fn seat(&self, id: u64) -> Option<Seat> {
         let current = self.core.borrow().state.members.current.get(&id).cloned();
         current.or_else(|| self.greeted.borrow().get(&id).cloned())
     }

@@ -1,24 +1,35 @@
-//! One outgoing connection to each peer, for Raft's messages. Messages that find none are dropped, and Raft repeats them.
+//! The outgoing connections to each peer. Records that find none are dropped, and the core repeats them.
 
+use std::cell::RefCell;
 use std::io;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use protobuf::Message as _;
-use raft::eraftpb::{Message, MessageType};
+use raft::eraftpb::MessageType;
+use samestep_local_sync::CancelToken;
 use samestep_provider_traits::{Providers, TimeProvider};
 
-use super::{Node, PING_INTERVAL};
+use super::Node;
 use crate::error::Error;
 use crate::machine::Machine;
 use crate::net::channel::{Channel, MALFORMED, invalid};
-use crate::net::protocol::{Greeting, Request, Response};
-use crate::queue::Queue;
+use crate::net::protocol::{Greeting, Lane, Record, Request, Response};
+use crate::net::queue::Queue;
 
-/// Dropping it ends its task.
-pub(super) struct Link(Rc<Queue>);
+/// Dropping it ends its tasks.
+pub(super) struct Link(Rc<Shared>);
+
+#[derive(Default)]
+struct Shared {
+    /// By lane.
+    queues: [Queue; 2],
+    /// The address at which the peer has last accepted a call, and that of the control lane while it is connected.
+    last_address: RefCell<Option<String>>,
+    connected_address: RefCell<Option<String>>,
+    closed: CancelToken,
+}
 
 impl Drop for Link {
     fn drop(&mut self) {
@@ -27,16 +38,18 @@ impl Drop for Link {
 }
 
 impl<M: Machine, P: Providers> Node<M, P> {
-    pub(super) fn send(self: &Rc<Self>, message: Message) {
-        let peer = message.to;
-        if message.get_msg_type() == MessageType::MsgSnapshot {
-            return self.spawn("replica transfer", |node| node.send_snapshot(message));
-        }
-        let write = |out: &mut Vec<u8>| {
-            out.reserve(message.compute_size() as usize);
-            message.write_to_vec(out).expect("a vector must accept all bytes");
+    pub(super) fn send(self: &Rc<Self>, peer: u64, record: Record) {
+        let (lane, record) = match record {
+            Record::Message(message) => match message.get_msg_type() {
+                MessageType::MsgSnapshot => {
+                    return self.spawn("replica transfer", |node| node.send_snapshot(message));
+                }
+                MessageType::MsgAppend | MessageType::MsgPropose => (Lane::Entries, Record::Message(message)),
+                _ => (Lane::Control, Record::Message(message)),
+            },
+            status @ Record::Status(_) => (Lane::Control, status),
         };
-        if !self.link(peer).is_some_and(|queue| queue.push(write)) {
+        if !self.link(peer).is_some_and(|link| link.queues[lane as usize].push(|frame| record.write(frame))) {
             self.update(|core| core.handle_unreachable(peer));
         }
     }
@@ -50,63 +63,107 @@ impl<M: Machine, P: Providers> Node<M, P> {
         }
     }
 
-    /// Connects to `peer` for the purpose of `request`. The inner error allows a retry.
+    /// The addresses at which the member `id` may be, the most likely one first. Directories identify the members, so an
+    /// address is only a hint.
+    pub(super) fn addresses(&self, id: u64) -> Vec<String> {
+        let last = self.links.borrow().get(&id).and_then(|link| link.0.last_address.borrow().clone());
+        let announced = self.greeted.borrow().get(&id).map(|seat| seat.address.clone());
+        let stored = self.core.borrow().state.members.current.get(&id).map(|seat| seat.address.clone());
+        let mut addresses = Vec::new();
+        for address in [last, self.options.address(id).cloned(), stored, announced].into_iter().flatten() {
+            if !addresses.contains(&address) {
+                addresses.push(address);
+            }
+        }
+        addresses
+    }
+
+    /// The address that the member `id` has for itself, if that is known to work.
+    pub(super) fn working_address(&self, id: u64) -> Option<String> {
+        let greeted = self.greeted.borrow();
+        if id == self.options.id {
+            // A peer's greeting names the address that it has called.
+            let is_alone = self.links.borrow().is_empty();
+            let is_reached =
+                |own: &&String| is_alone || greeted.get(&id).is_some_and(|seat| seat.address == **own);
+            return self.options.address(id).filter(is_reached).cloned();
+        }
+        let connected = self.links.borrow().get(&id)?.0.connected_address.borrow().clone();
+        connected.filter(|address| greeted.get(&id).is_some_and(|seat| seat.address == *address))
+    }
+
+    /// Connects to `peer` for the purpose of `request`, and returns its address too. The inner error allows a retry.
     pub(super) async fn call_peer(
         &self,
         peer: u64,
-        request: fn(Greeting) -> Request,
-    ) -> Result<io::Result<Channel<P>>, Error> {
-        let Some(greeting) = self.greeting(peer) else { return Ok(Err(io::ErrorKind::NotFound.into())) };
-        let address = greeting.to.address.clone();
-        let error = match self.call(&address, &request(greeting)).await {
-            Ok((channel, Response::Accepted)) => return Ok(Ok(channel)),
-            Ok((_, Response::Removed)) => return Err(Error::Removed { id: self.options.id }),
-            Ok((_, Response::Refused(reason))) => invalid(reason),
-            Ok(_) => invalid(MALFORMED),
-            Err(error) => error,
-        };
-        self.warn(&format!("node {peer} at {address}"), &error);
-        Ok(Err(error))
+        request: impl Fn(Greeting) -> Request,
+    ) -> Result<io::Result<(Channel<P>, String)>, Error> {
+        let mut errors = Vec::new();
+        for address in self.addresses(peer) {
+            let Some(mut greeting) = self.greeting(peer) else { break };
+            greeting.to.address.clone_from(&address);
+            let error = match self.call(&address, &request(greeting)).await {
+                Ok((channel, Response::Accepted)) => return Ok(Ok((channel, address))),
+                Ok((_, Response::Removed)) => return Err(Error::Removed { id: self.options.id }),
+                Ok((_, Response::Refused(reason))) => invalid(reason),
+                Ok((_, Response::Busy)) => return Ok(Err(io::ErrorKind::ResourceBusy.into())),
+                Ok(_) => invalid(MALFORMED),
+                Err(error) => error,
+            };
+            errors.push((address, error));
+        }
+        for (address, error) in &errors {
+            self.warn_of_peer(&format!("node {peer} at {address}"), error);
+        }
+        Ok(Err(io::ErrorKind::NotConnected.into()))
     }
 
-    fn link(self: &Rc<Self>, peer: u64) -> Option<Rc<Queue>> {
-        if let Some(Link(queue)) = self.links.borrow().get(&peer) {
-            return Some(Rc::clone(queue));
+    fn link(self: &Rc<Self>, peer: u64) -> Option<Rc<Shared>> {
+        if let Some(Link(link)) = self.links.borrow().get(&peer) {
+            return Some(Rc::clone(link));
         }
         // The node remembers both ends, because its membership is empty during a restore, and lacks it after its removal.
-        let Greeting { from, to, .. } =
-            self.greeting(peer).filter(|_| peer != self.options.id && !self.was_removed(peer))?;
-        self.greeted.borrow_mut().extend([(from.id, from), (to.id, to)]);
-        let queue = Rc::new(Queue::new(QUEUE_BYTES));
-        self.links.borrow_mut().insert(peer, Link(Rc::clone(&queue)));
-        let own = Rc::clone(&queue);
-        self.spawn("replica link", async move |node| {
-            own.closed.run(node.keep_link(peer, &own)).await.unwrap_or(Ok(()))
-        });
-        Some(queue)
+        let ends = [self.seat(self.options.id)?, self.seat(peer)?];
+        if peer == self.options.id || self.was_removed(peer) {
+            return None;
+        }
+        for seat in ends {
+            self.greeted.borrow_mut().entry(seat.id).or_insert(seat);
+        }
+        let link = Rc::new(Shared::default());
+        self.links.borrow_mut().insert(peer, Link(Rc::clone(&link)));
+        for lane in [Lane::Control, Lane::Entries] {
+            let own = Rc::clone(&link);
+            self.spawn("replica link", async move |node| {
+                own.closed.run(node.keep_link(peer, lane, &own)).await.unwrap_or(Ok(()))
+            });
+        }
+        Some(link)
     }
 
-    async fn keep_link(&self, peer: u64, queue: &Queue) -> Result<(), Error> {
-        let mut ended_at = self.world.time().now();
+    async fn keep_link(&self, peer: u64, lane: Lane, link: &Shared) -> Result<(), Error> {
+        let (time, queue) = (self.world.time(), &link.queues[lane as usize]);
+        let mut ended_at = time.now();
         loop {
-            if let Ok(Channel { mut sender, mut reader }) = self.call_peer(peer, Request::Raft).await? {
-                // The peer sends nothing, so a read ends only with the connection.
-                let pump = sender.pump(self.world.time(), queue, PING_INTERVAL);
-                let _ended: Either<_, _> = select(pin!(pump), pin!(reader.next())).await;
-                ended_at = self.world.time().now();
-            } else if self.world.time().now() > ended_at + PATIENCE {
-                self.warn(
-                    &format!("node {peer}"),
-                    &invalid("it has not answered for a minute: start it, or replace it"),
-                );
+            if let Ok((channel, address)) =
+                self.call_peer(peer, |greeting| Request::Link(greeting, lane)).await?
+            {
+                let Channel { mut sender, mut reader } = channel;
+                link.last_address.replace(Some(address.clone()));
+                link.connected_address.replace(Some(address));
+                let _ended: Either<_, _> = select(pin!(sender.pump(time, queue)), pin!(reader.ended())).await;
+                link.connected_address.take();
+                ended_at = time.now();
+            } else if time.now() > ended_at + PATIENCE {
+                let problem = invalid("it has not answered for a minute: start it, or replace it");
+                self.warn_of_peer(&format!("node {peer}"), &problem);
             }
-            queue.take();
+            queue.clear();
             self.update(|core| core.handle_unreachable(peer));
             self.sleep_a_tick().await;
         }
     }
 }
 
-const QUEUE_BYTES: usize = 8 << 20;
 /// The time after which a peer without a connection is reported.
 const PATIENCE: Duration = Duration::from_secs(60);

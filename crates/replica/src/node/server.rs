@@ -1,20 +1,34 @@
-//! Accepts connections, and serves each by its request.
+//! Accepts connections, and serves each by its request. No kind of caller can take the descriptors that the log needs.
 
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
+use std::time::Duration;
 
-use protobuf::Message as _;
-use raft::eraftpb::{Message, MessageType};
-use samestep_local_sync::Semaphore;
-use samestep_provider_traits::{NetworkProvider, Providers, TcpListener, TimeProvider};
+use raft::eraftpb::MessageType;
+use rustix::process::{Resource, getrlimit};
+use samestep_local_sync::{CancelToken, Semaphore};
+use samestep_provider_traits::{NetworkProvider, Providers, TcpListener, TimeProvider, simulator};
 
 use super::Node;
-use crate::entropy;
+use super::membership::response;
 use crate::error::Error;
 use crate::machine::Machine;
-use crate::net::channel::{Channel, HANDSHAKE_TIMEOUT, MALFORMED, SILENCE_MAX, invalid};
-use crate::net::protocol::{Request, Response};
-use crate::records::{self, encode};
+use crate::net::channel::{Channel, MALFORMED, SILENCE_MAX, Stream, invalid};
+use crate::net::protocol::{Lane, Record, Request, Response};
+
+/// The connections that the node has accepted.
+pub(super) struct Connections {
+    /// The ones that have no other place yet, oldest first.
+    handshakes: RefCell<BTreeMap<u64, CancelToken>>,
+    handshakes_max: usize,
+    accepted: Cell<u64>,
+    /// The newest one of each peer and lane.
+    links: RefCell<BTreeMap<(u64, Lane), CancelToken>>,
+    watchers: Semaphore,
+    watchers_max: usize,
+}
 
 /// The reason why a connection ends.
 pub(super) enum Ended {
@@ -35,78 +49,132 @@ impl From<Error> for Ended {
     }
 }
 
+impl Connections {
+    pub(super) fn new() -> Self {
+        // A simulated run must not depend on the limits of its process.
+        let files = simulator::current().is_none().then(|| getrlimit(Resource::Nofile).current).flatten();
+        let files = files.and_then(|files| usize::try_from(files).ok()).unwrap_or(usize::MAX);
+        let watchers_max = (files / 2).min(WATCHERS_MAX);
+        Self {
+            handshakes: RefCell::default(),
+            handshakes_max: (files / 8).clamp(8, HANDSHAKES_MAX),
+            accepted: Cell::new(0),
+            links: RefCell::default(),
+            watchers: Semaphore::new(watchers_max),
+            watchers_max,
+        }
+    }
+}
+
 impl<M: Machine, P: Providers> Node<M, P> {
     pub(super) async fn listen(
         self: Rc<Self>,
         listener: <P::Network as NetworkProvider>::TcpListener,
     ) -> Result<(), Error> {
-        let handshakes = Semaphore::new(HANDSHAKES_MAX);
+        let Connections { handshakes, handshakes_max, accepted, .. } = &self.connections;
         loop {
-            let permit = handshakes.acquire(1).await;
             let Ok((stream, _)) = listener.accept().await else {
                 // For example, the process has no free descriptor for a moment.
                 self.sleep_a_tick().await;
                 continue;
             };
-            self.spawn("replica connection", async |node| {
-                let handshake = async {
-                    let nonce = entropy::unique(&node.random);
-                    let mut channel = Channel::open(stream, &node.options.secret, nonce, false).await?;
-                    io::Result::Ok((channel.reader.next_value().await?, channel))
-                };
-                let Ok(Ok((request, channel))) =
-                    node.world.time().timeout(HANDSHAKE_TIMEOUT, handshake).await
-                else {
-                    return Ok(());
-                };
-                drop(permit);
-                match Box::pin(node.serve(request, channel)).await {
-                    Ok(()) | Err(Ended::Connection) => Ok(()),
-                    Err(Ended::Node(error)) => Err(error),
-                }
+            // Idle connections must not keep a peer out. The pause lets the others finish first.
+            if handshakes.borrow().len() >= *handshakes_max {
+                self.world.time().sleep(Duration::from_millis(1)).await;
+            }
+            if handshakes.borrow().len() >= *handshakes_max {
+                handshakes.borrow_mut().pop_first().inspect(|(_, oldest)| oldest.cancel());
+            }
+            let (number, closed) = (accepted.replace(accepted.get() + 1), CancelToken::new());
+            handshakes.borrow_mut().insert(number, closed.clone());
+            self.spawn("replica connection", async move |node| {
+                let ended = closed.run(Box::pin(node.serve(stream, number, &closed))).await;
+                node.connections.handshakes.borrow_mut().remove(&number);
+                if let Some(Err(Ended::Node(error))) = ended { Err(error) } else { Ok(()) }
             });
         }
     }
 
-    async fn serve(&self, request: Request, mut channel: Channel<P>) -> Result<(), Ended> {
-        let response = match &request {
-            Request::Identify => {
-                Response::Identity { identity: self.identity.get(), founders: self.options.founders.clone() }
+    async fn serve(&self, stream: Stream<P>, number: u64, closed: &CancelToken) -> Result<(), Ended> {
+        let (time, options) = (self.world.time(), &self.options);
+        let accepted = Channel::accept(stream, options.secrets.iter().chain(&options.watch_secrets));
+        let accepted = time.timeout(SILENCE_MAX, accepted).await.map_err(io::Error::from)?;
+        let (mut channel, secret): (Channel<P>, _) =
+            accepted.inspect_err(|error| self.warn_of_peer("a caller", error))?;
+        let frame = channel.reader.next(time, SILENCE_MAX).await?;
+        let end_handshake = || self.connections.handshakes.borrow_mut().remove(&number);
+        let response = match postcard::from_bytes(&frame) {
+            Ok(Request::Watch(id, after)) => match self.connections.watchers.try_acquire(1) {
+                Ok(_permit) => {
+                    end_handshake();
+                    return Ok(self.serve_watch(channel, id, after).await?);
+                }
+                Err(_) => Response::Refused(format!(
+                    "node {} has its limit of {} watchers: raise its limit of open files, or use `follow`",
+                    options.id, self.connections.watchers_max
+                )),
+            },
+            Ok(Request::Cancel(id)) => response(self.cancel_watch(id).await),
+            Ok(_) if secret >= options.secrets.len() => {
+                Response::Refused("this secret allows only watches".into())
             }
-            Request::Raft(greeting) | Request::Snapshot(greeting) => self.admit(greeting).await?,
-            Request::Watch { name, topic, token } => {
-                return Ok(self.serve_watch(channel, *name, topic, token.as_deref()).await?);
+            Ok(Request::Identify) => Response::Identity(self.introduction()),
+            Ok(Request::Link(greeting, lane)) => match self.admit(&greeting).await? {
+                Response::Accepted => {
+                    end_handshake();
+                    // No message of an earlier start of the peer may follow those of this one.
+                    let old =
+                        self.connections.links.borrow_mut().insert((greeting.from.id, lane), closed.clone());
+                    old.inspect(CancelToken::cancel);
+                    return self.receive_records(channel, greeting.from.id).await;
+                }
+                refusal => refusal,
+            },
+            Ok(Request::Snapshot(greeting)) => match self.admit(&greeting).await? {
+                Response::Accepted => {
+                    end_handshake();
+                    return self.receive_snapshot(channel).await;
+                }
+                refusal => refusal,
+            },
+            Ok(Request::Change { cluster }) if Some(cluster) == self.identity.get().cluster => {
+                end_handshake();
+                channel.sender.send_value(&Response::Accepted).await?;
+                let (id, address): (u64, Option<String>) =
+                    channel.reader.next_value(time, SILENCE_MAX).await?;
+                return Ok(self.serve_change(channel, id, address.as_deref()).await?);
             }
-            Request::Cancel { name, topic } => self.cancel_watch(*name, topic).await,
+            Ok(Request::Change { .. }) => Response::NotLeading { leader: None },
+            Err(_) => {
+                Response::Refused(format!("node {} does not know this request: upgrade it", options.id))
+            }
         };
-        channel.sender.send(&encode(&response)).await?;
-        match (response, request) {
-            (Response::Accepted, Request::Raft(greeting)) => {
-                self.receive_messages(channel, greeting.from.id).await
-            }
-            (Response::Accepted, Request::Snapshot(_)) => self.receive_snapshot(channel).await,
-            _ => Ok(()),
-        }
+        Ok(channel.sender.send_value(&response).await?)
     }
 
-    async fn receive_messages(&self, mut channel: Channel<P>, peer: u64) -> Result<(), Ended> {
+    async fn receive_records(&self, mut channel: Channel<P>, peer: u64) -> Result<(), Ended> {
+        channel.allow_large_frames();
+        channel.sender.send_value(&Response::Accepted).await?;
         loop {
-            let mut frame = channel.reader.next_within(self.world.time(), SILENCE_MAX).await?;
+            let mut frame = channel.reader.next(self.world.time(), SILENCE_MAX).await?;
             // The peer connects again, and learns of its removal.
             if self.was_removed(peer) {
                 return Ok(());
             }
-            while let Some(record) = records::take(&mut frame) {
-                let message = Message::parse_from_bytes(record).ok();
-                let is_valid = |message: &Message| {
-                    message.from == peer && message.get_msg_type() != MessageType::MsgSnapshot
-                };
-                let message = message.filter(is_valid).ok_or_else(|| invalid(MALFORMED))?;
-                self.update(|core| core.handle_message(message))?;
+            while let Some(record) = Record::take(&mut frame)? {
+                match record {
+                    Record::Status(status) => self.update(|core| core.handle_status(peer, status)),
+                    Record::Message(message)
+                        if message.from == peer && message.get_msg_type() != MessageType::MsgSnapshot =>
+                    {
+                        self.update(|core| core.handle_message(message))?;
+                    }
+                    Record::Message(_) => return Err(invalid(MALFORMED).into()),
+                }
             }
         }
     }
 }
 
-/// Maximum number of connections whose callers have not shown the secret yet.
 const HANDSHAKES_MAX: usize = 256;
+const WATCHERS_MAX: usize = 4096;

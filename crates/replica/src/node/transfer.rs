@@ -1,85 +1,77 @@
 //! Sends the file of a snapshot to a follower, block by block, on a connection of its own.
 
 use std::io;
-use std::pin::pin;
 use std::rc::Rc;
+use std::time::Duration;
 
-use futures_util::future::{Either, select};
 use protobuf::Message as _;
 use raft::eraftpb::Message;
-use samestep_provider_traits::Providers;
+use samestep_provider_traits::{Providers, TimeProvider};
 
+use super::Node;
 use super::server::Ended;
-use super::{Node, PING_INTERVAL};
-use crate::disk::blocks::RECEIVED;
 use crate::error::Error;
 use crate::machine::Machine;
-use crate::net::channel::{Channel, MALFORMED, Reader, SILENCE_MAX, Sender, invalid};
-use crate::net::protocol::Request;
-use crate::queue::Queue;
+use crate::net::channel::{Channel, MALFORMED, invalid};
+use crate::net::protocol::{Request, Response};
 
 impl<M: Machine, P: Providers> Node<M, P> {
     pub(super) async fn send_snapshot(self: Rc<Self>, message: Message) -> Result<(), Error> {
-        let transfer = async {
-            let Channel { mut sender, mut reader } = self.call_peer(message.to, Request::Snapshot).await??;
-            let restored = async {
-                while reader.next_within(self.world.time(), SILENCE_MAX).await?.is_empty() {}
-                Ok(())
-            };
-            match select(pin!(self.send_blocks(&message, &mut sender)), pin!(restored)).await {
-                Either::Left((sent, restored)) => sent.map(|()| restored)?.await,
-                Either::Right((restored, _)) => restored,
+        let has_arrived = match self.send_blocks(&message).await {
+            Ok(()) => true,
+            Err(Ended::Node(error)) => return Err(error),
+            Err(Ended::Connection) => {
+                self.world.time().sleep(self.options.election_timeout / 2).await;
+                false
             }
         };
-        let has_arrived = match transfer.await {
-            Ok(()) => true,
-            Err(Ended::Connection) => false,
-            Err(Ended::Node(error)) => return Err(error),
-        };
-        self.update(|core| core.handle_snapshot_sent(message.to, has_arrived));
+        self.update(|core| core.handle_snapshot_sent(message.to, message.term, has_arrived));
         Ok(())
-    }
-
-    /// Answers with empty frames while the work lasts, and with one byte after it.
-    pub(super) async fn receive_snapshot(&self, channel: Channel<P>) -> Result<(), Ended> {
-        let (Channel { mut sender, mut reader }, answers) = (channel, Queue::new(1));
-        let mut pump = pin!(sender.pump(self.world.time(), &answers, PING_INTERVAL));
-        // A failed connection must not drop the work, which may be renaming the file.
-        match select(pin!(self.install(&mut reader)), &mut pump).await {
-            Either::Left((installed, _)) => installed?,
-            Either::Right((_, install)) => return install.await,
-        }
-        answers.push(|_| {});
-        // The leader closes the connection.
-        select(pump, pin!(reader.next_within(self.world.time(), SILENCE_MAX))).await;
-        Ok(())
-    }
-
-    async fn send_blocks(&self, message: &Message, sender: &mut Sender<P>) -> Result<(), Ended> {
-        let file = self.directory.read_blocks(message.get_snapshot().get_metadata().index).await?;
-        let mut file = file.ok_or(Ended::Connection)?;
-        sender.send(&message.write_to_bytes().map_err(io::Error::other)?).await?;
-        while let Some(block) = file.next().await? {
-            sender.send(&block).await?;
-        }
-        Ok(sender.send(&[]).await?)
     }
 
     /// Makes the file durable before Raft learns of it. A snapshot has only committed entries, so it is safe to start
     /// from it, even if Raft finds it obsolete.
-    async fn install(&self, reader: &mut Reader<P>) -> Result<(), Ended> {
-        let (time, _receiving) = (self.world.time(), self.receiving.lock().await);
-        let message = Message::parse_from_bytes(reader.next_within(time, SILENCE_MAX).await?);
-        let message = message.map_err(|_| invalid(MALFORMED))?;
-        let mut file = self.directory.write_blocks(RECEIVED).await?;
-        while !reader.next_within(time, SILENCE_MAX).await?.is_empty() {
-            file.write(reader.body()).await?;
+    pub(super) async fn receive_snapshot(&self, mut channel: Channel<P>) -> Result<(), Ended> {
+        let receiving = self.receiving.try_lock().filter(|_| !self.core.borrow().refuses_snapshots());
+        let Some(_receiving) = receiving else {
+            return Ok(channel.sender.send_value(&Response::Busy).await?);
+        };
+        channel.allow_large_frames();
+        channel.sender.send_value(&Response::Accepted).await?;
+        let mut next = async || channel.reader.next(self.world.time(), SENDER_PAUSE_MAX).await;
+        let message = Message::parse_from_bytes(&next().await?).map_err(|_| invalid(MALFORMED))?;
+        let mut file = self.directory.receive_blocks().await?;
+        loop {
+            let block = next().await?;
+            if block.is_empty() {
+                break;
+            }
+            file.write(&block).await?;
         }
-        file.finish(message.get_snapshot().get_metadata().index).await?;
+        file.finish(&self.directory.snapshot_path(message.get_snapshot().get_metadata().index)).await?;
         self.update(|core| core.handle_message(message))?;
-        while self.core.borrow().is_restoring() {
-            self.sleep_a_tick().await;
+        Ok(channel.sender.send_value(&Response::Accepted).await?)
+    }
+
+    /// Ends if the follower takes no block for a long time, for example because its disk hangs.
+    async fn send_blocks(&self, message: &Message) -> Result<(), Ended> {
+        let time = self.world.time();
+        let (mut channel, _) = self.call_peer(message.to, Request::Snapshot).await??;
+        channel.allow_pauses(RECEIVER_PAUSE_MAX);
+        let path = self.directory.snapshot_path(message.get_snapshot().get_metadata().index);
+        let mut file = self.directory.read_blocks(path).await?.ok_or(Ended::Connection)?;
+        let mut block = Some(message.write_to_bytes().map_err(io::Error::other)?);
+        while let Some(bytes) = block {
+            time.timeout(RECEIVER_PAUSE_MAX, channel.sender.send(&bytes.into()))
+                .await
+                .map_err(io::Error::from)??;
+            self.core.borrow_mut().handle_block_sent(message.to);
+            block = file.next().await?;
         }
-        Ok(())
+        time.timeout(RECEIVER_PAUSE_MAX, channel.sender.ping()).await.map_err(io::Error::from)??;
+        Ok(channel.reader.next_value::<Response>(time, RECEIVER_PAUSE_MAX).await.map(drop)?)
     }
 }
+
+const SENDER_PAUSE_MAX: Duration = Duration::from_secs(5);
+const RECEIVER_PAUSE_MAX: Duration = Duration::from_secs(15);

@@ -1,6 +1,7 @@
 //! Proposals, reads, and the end of a node.
 
 use std::convert::identity;
+use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -33,11 +34,88 @@ fn each_node_reads_a_command_that_was_just_confirmed() {
 }
 
 #[test]
-fn a_follower_refuses_a_command_with_the_address_of_the_leader() {
+fn commands_of_all_nodes_apply_once_and_in_order_through_kills_of_the_leader() {
     run(3, identity, async |cluster| {
-        let (leader, follower) = (Some(address(cluster.leader().await)), cluster.follower().await);
-        cluster.len(follower).await;
-        assert_eq!(cluster.nodes[&follower].propose("a").await, Err(CallError::Refused { leader }));
+        for round in 0..10 {
+            let leader = cluster.leader().await;
+            let nodes =
+                cluster.nodes.iter().filter(|(id, _)| **id != leader).map(|(id, node)| (*id, node.clone()));
+            let time = cluster.world.time().clone();
+            let calls = nodes.flat_map(|node| (0..20).map(move |number| (node.clone(), number)));
+            let calls = join_all(calls.collect::<Vec<_>>().into_iter().map(async |((id, node), number)| {
+                time.sleep(Duration::from_micros(number * 300)).await;
+                (id, node.propose(format!("{round} {id} {number}")).await.unwrap())
+            }));
+            let kill = async {
+                time.sleep(Duration::from_micros(round * 600)).await;
+                cluster.kill(leader).await;
+            };
+            let (replies, ()) = futures_util::future::join(calls, kill).await;
+            assert!(replies.is_sorted(), "{replies:?}");
+            cluster.start(leader).await;
+            assert_eq!(cluster.len(leader).await as u64, 40 * (round + 1));
+        }
+    });
+}
+
+/// Each call is dropped after 0, 1, 2 and more polls, until it completes.
+#[test]
+fn a_call_that_is_dropped_at_any_poll_harms_no_later_one() {
+    async fn at_each_poll<T>(mut call: impl AsyncFnMut() -> T) -> T {
+        for polls in 0.. {
+            let (mut future, mut left) = (std::pin::pin!(call()), polls);
+            let result = std::future::poll_fn(|cx| {
+                let polled = if left == 0 { Poll::Pending } else { future.as_mut().poll(cx) };
+                left = u32::saturating_sub(left, 1);
+                if polled.is_pending() && left == 0 { Poll::Ready(None) } else { polled.map(Some) }
+            });
+            if let Some(result) = result.await {
+                return result;
+            }
+        }
+        unreachable!()
+    }
+    run(3, identity, async |cluster| {
+        let node = cluster.nodes[&cluster.follower().await].clone();
+        let mut watch = at_each_poll(async || node.watch("all").await).await.unwrap();
+        let ((), mut follower) = at_each_poll(async || node.follow("all", |_| ()).await).await.unwrap();
+        let mut number = 0;
+        let len = at_each_poll(async || {
+            number += 1;
+            node.propose([number]).await
+        });
+        let len = len.await.unwrap();
+        let commands = at_each_poll(async || node.read(|list| list.0.concat()).await).await.unwrap();
+        assert!(commands.len() == len && commands.is_sorted_by(|one, next| one < next), "{commands:?}");
+        for command in commands {
+            assert_eq!(at_each_poll(async || watch.next().await).await.unwrap(), [command]);
+            assert_eq!(at_each_poll(async || follower.next().await).await.unwrap().payload, [command]);
+        }
+        at_each_poll(async || node.backup("backup").await).await.unwrap();
+        cluster.start(4).await;
+        while at_each_poll(async || node.add_member(4, &address(4)).await).await == Err(CallError::Busy) {}
+        assert!(node.metrics().members.iter().any(|member| member.id == 4 && member.is_voter));
+        while at_each_poll(async || node.remove_member(4).await).await == Err(CallError::Busy) {}
+        assert_eq!(node.metrics().members.len(), 3);
+        let id = node.metrics().id;
+        let (Ok(()) | Err(Error::Closed)) = at_each_poll(async || node.clone().close().await).await else {
+            panic!()
+        };
+        cluster.start(id).await;
+        assert_eq!(cluster.len(id).await, len);
+    });
+}
+
+#[test]
+fn a_node_without_a_majority_has_a_stale_state_and_no_leader() {
+    run(3, identity, async |cluster| {
+        let id = cluster.follower().await;
+        cluster.nodes[&id].propose("a").await.unwrap();
+        cluster.nodes.retain(|other, _| *other == id);
+        let node = &cluster.nodes[&id];
+        assert_eq!(node.leader_change(node.metrics().leader).await, Ok(None));
+        assert_eq!(node.propose("b").await, Err(CallError::Refused { leader: None }));
+        assert_eq!(node.read_stale(|list| list.0.len()).await, Ok(1));
     });
 }
 
@@ -84,8 +162,8 @@ fn a_panic_in_apply_stops_the_node() {
         let node = &cluster.nodes[&1];
         assert_eq!(node.propose("panic").await, Err(CallError::Unknown));
         assert!(matches!(node.stopped().await, Error::Panicked));
-        assert_eq!(node.read(|_| ()).await, Err(CallError::Refused { leader: None }));
-        assert_eq!(node.propose("a").await, Err(CallError::Refused { leader: None }));
+        assert_eq!(node.read(|_| ()).await, Err(CallError::Stopped));
+        assert_eq!(node.propose("a").await, Err(CallError::Stopped));
     });
 }
 

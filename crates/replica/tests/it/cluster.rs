@@ -1,11 +1,12 @@
 //! A machine that lists its commands, and nodes that share one world.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
 use samestep_memory_providers::{MemoryProviders, MemoryWorld};
-use samestep_provider_traits::{Providers, StorageProvider, TimeProvider};
+use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider, TimeProvider};
 use samestep_replica::sans_io::Invariants;
 use samestep_replica::{CallError, Error, Events, Machine, Options, Replica};
 
@@ -39,7 +40,7 @@ impl Machine for List {
 pub(crate) struct Cluster {
     pub(crate) world: MemoryProviders,
     pub(crate) nodes: BTreeMap<u64, Node>,
-    founders: u64,
+    pub(crate) founders: u64,
     configure: fn(Options) -> Options,
     invariants: Invariants,
 }
@@ -118,6 +119,30 @@ impl Cluster {
 
     pub(crate) async fn sleep(&self, millis: u64) {
         self.world.time().sleep(Duration::from_millis(millis)).await;
+    }
+
+    /// Writes the files of the directory `from` into `to`, as `cp` does.
+    pub(crate) async fn copy(&self, from: &str, to: &str) {
+        let storage = self.world.storage();
+        for dir in ["", "log"] {
+            let [from, to] = [from, to].map(|root| Path::new(root).join(dir));
+            storage.create_dir_all(&to).await.unwrap();
+            for entry in storage.list(&from).await.unwrap().iter().filter(|entry| entry.name != "log") {
+                let bytes = self.read_file(from.join(&entry.name)).await;
+                self.write_file(to.join(&entry.name), bytes).await;
+            }
+        }
+    }
+
+    pub(crate) async fn read_file(&self, path: impl AsRef<Path>) -> Vec<u8> {
+        let file = self.world.storage().open(path.as_ref(), OpenOptions::read_only()).await.unwrap();
+        let len = usize::try_from(file.metadata().await.unwrap().len).unwrap();
+        file.read_exact_at(vec![0; len], 0).await.1
+    }
+
+    pub(crate) async fn write_file(&self, path: impl AsRef<Path>, bytes: Vec<u8>) {
+        let file = self.world.storage().open(path.as_ref(), OpenOptions::read_write().create_empty()).await;
+        file.unwrap().write_all_and_sync(bytes, 0).await.0.unwrap();
     }
 
     pub(crate) async fn erase(&self, id: u64) {

@@ -1,4 +1,4 @@
-//! The directory and the token of version 0.2.0, which every later release must open.
+//! The directory and the token of each version, which every later release must open.
 
 use std::path::Path;
 
@@ -9,9 +9,13 @@ use samestep_replica::{CallError, Watch};
 use crate::cluster::{Cluster, SECRET, address};
 
 #[test]
-fn a_directory_of_version_1_opens() {
+fn a_directory_of_each_version_opens() {
+    ["v1", "v2"].into_iter().for_each(open);
+}
+
+fn open(version: &str) {
     MemoryWorld::new(1).block_on(async |world| {
-        let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v1");
+        let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(version);
         for dir in ["node-1", "node-1/log"] {
             for file in std::fs::read_dir(golden.join(dir)).unwrap().map(Result::unwrap).filter(|file| file.path().is_file()) {
                 let contents = std::fs::read(file.path()).unwrap();
@@ -28,5 +32,30 @@ fn a_directory_of_version_1_opens() {
         for event in ["b", "c", "d", "e"] {
             assert_eq!(watch.next().await.unwrap(), event.as_bytes());
         }
+    });
+}
+
+#[test]
+fn zz_generate() {
+    use crate::cluster::run;
+    run(1, |o| o.snapshot_bytes(1100), async |cluster| {
+        let node = cluster.nodes[&1].clone();
+        cluster.start(2).await;
+        node.add_member(2, &address(2)).await.unwrap();
+        node.remove_member(2).await.unwrap();
+        let (mut watch, _other) = (node.watch("all").await.unwrap(), node.watch("b").await.unwrap());
+        for c in ["a", "b", "c", "d"] { node.propose(c).await.unwrap(); cluster.sleep(20).await; println!("{:?}", (node.metrics().snapshot_index, node.metrics().applied_index)); }
+        watch.next().await.unwrap();
+        node.close().await.unwrap();
+        let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v2");
+        let _ = std::fs::remove_dir_all(&golden);
+        for dir in ["node-1", "node-1/log"] {
+            std::fs::create_dir_all(golden.join(dir)).unwrap();
+            for e in cluster.world.storage().list(dir.as_ref()).await.unwrap().iter().filter(|e| e.name != "log") {
+                let p = Path::new(dir).join(&e.name);
+                std::fs::write(golden.join(&p), cluster.read_file(&p).await).unwrap();
+            }
+        }
+        std::fs::write(golden.join("token.txt"), watch.token()).unwrap();
     });
 }

@@ -3,7 +3,11 @@
 
 mod calls;
 mod cluster;
+mod follows;
 mod golden;
+mod handles;
+mod machines;
 mod members;
+mod operations;
 mod snapshots;
 mod watches;

@@ -13,13 +13,23 @@ fn a_cluster_outlives_all_its_founders() {
         cluster.propose("a").await;
         for id in [2, 3] {
             cluster.start(id).await;
-            cluster.nodes[&1].add_member(id, &address(id)).await.unwrap();
         }
-        let refusal = cluster.nodes[&1].remove_member(1).await;
-        assert!(matches!(refusal, Err(CallError::Refused { leader: Some(_) })), "{refusal:?}");
-        assert!(cluster.nodes[&1].metrics().leader.is_some_and(|leader| leader != 1));
-        cluster.sleep(200).await;
-        cluster.nodes[&cluster.leader().await].remove_member(1).await.unwrap();
+        cluster.nodes[&1].add_member(2, &address(2)).await.unwrap();
+        // Three voters would survive the loss of the founder's disk, and the founder would begin a second cluster.
+        let refusal = cluster.nodes[&2].add_member(3, &address(3)).await.unwrap_err();
+        assert!(refusal.to_string().contains("restart node 1 without founders"), "{refusal}");
+        let with_founders = cluster.options(1);
+        cluster.founders = 0;
+        cluster.kill(1).await;
+        cluster.start(1).await;
+        cluster.nodes[&2].add_member(3, &address(3)).await.unwrap();
+        cluster.kill(1).await;
+        let error = cluster.open(with_founders).await.unwrap().stopped().await;
+        assert!(error.to_string().contains("restart node 1 without founders"), "{error}");
+        cluster.kill(1).await;
+        cluster.start(1).await;
+        cluster.sleep(3000).await;
+        cluster.nodes[&1].remove_member(1).await.unwrap();
         assert!(matches!(cluster.nodes[&1].stopped().await, Error::Removed { id: 1 }));
         cluster.nodes.clear();
         cluster.sleep(1).await;
@@ -33,6 +43,19 @@ fn a_cluster_outlives_all_its_founders() {
             [(2, true), (3, true)]
         );
     });
+}
+
+#[test]
+fn any_node_removes_the_leader() {
+    for is_own_call in [false, true] {
+        run(3, identity, async |cluster| {
+            let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+            cluster.sleep(1000).await;
+            cluster.nodes[if is_own_call { &leader } else { &follower }].remove_member(leader).await.unwrap();
+            assert!(matches!(cluster.nodes[&leader].stopped().await, Error::Removed { .. }));
+            assert_eq!(cluster.nodes[&follower].propose("a").await, Ok(1));
+        });
+    }
 }
 
 #[test]

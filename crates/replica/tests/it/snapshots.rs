@@ -19,6 +19,8 @@ fn only_a_follower_that_lags_far_needs_a_snapshot() {
             cluster.propose("a").await;
             cluster.len(follower).await;
             cluster.kill(follower).await;
+            // The leader keeps a longer log for a follower that answers.
+            cluster.sleep(1000).await;
             for number in 0..missed {
                 cluster.propose(vec![number; 100_000]).await;
             }
@@ -40,6 +42,18 @@ fn only_a_follower_that_lags_far_needs_a_snapshot() {
             );
         });
     }
+}
+
+#[test]
+fn a_part_may_be_longer_than_a_block() {
+    run(1, short_log, async |cluster| {
+        let command: Vec<u8> = (0..=250).cycle().take(1_100_000).collect();
+        cluster.propose(&command).await;
+        cluster.sleep(100).await;
+        assert_eq!(cluster.nodes[&1].metrics().snapshots_made, 1);
+        cluster.kill(1).await;
+        assert_eq!(cluster.start(1).await.read(|list| *list.0[0] == command).await, Ok(true));
+    });
 }
 
 #[test]

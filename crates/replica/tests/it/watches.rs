@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use samestep_memory_providers::MemoryProviders;
 use samestep_provider_traits::{Providers, TimeProvider};
-use samestep_replica::{Watch, WatchError};
+use samestep_replica::{Options, Watch, WatchError};
 
 use crate::cluster::{Cluster, SECRET, address, run};
 
@@ -166,6 +166,23 @@ fn an_abandoned_watch_expires_and_a_cancelled_one_ends_at_once() {
             cluster.sleep(4000).await;
             assert_eq!(watches(), 1);
             assert_eq!(resume(cluster, "all", &token).unwrap().next().await, Err(WatchError::Gone));
+        },
+    );
+}
+
+#[test]
+fn the_secret_of_watchers_allows_nothing_else() {
+    const WATCHERS: &str = "the secret of the watchers";
+    run(
+        1,
+        |options| options.watch_secret(WATCHERS),
+        async |cluster| {
+            let mut watch = Watch::start(cluster.world.clone(), [address(1)], WATCHERS, "all").await.unwrap();
+            cluster.propose("a").await;
+            assert_eq!(watch.next().await.unwrap(), b"a");
+            let options = Options::new(2, address(2), WATCHERS).founders([(2, address(2))]).dir("2");
+            let refusal = cluster.open(options).await.unwrap().add_member(1, &address(1)).await.unwrap_err();
+            assert!(refusal.to_string().contains("allows only watches"), "{refusal}");
         },
     );
 }

@@ -1,7 +1,6 @@
 //! The changes that a store on a [`LocalWal`] has made in memory, and their way to the log.
 
 use std::future::poll_fn;
-use std::pin::pin;
 use std::task::Poll;
 
 use raft::eraftpb::HardState;
@@ -41,25 +40,20 @@ impl Staged {
         self.steps.push(Step::Change(change));
     }
 
-    /// Makes the changes durable. The last batch and the hard state share one sync.
-    pub(super) async fn write<S: StorageProvider>(self, mut log: LocalWal<S>) -> raft::Result<()> {
+    /// Makes the changes durable. Consecutive batches and the hard state share their syncs.
+    pub(super) async fn write<S: StorageProvider>(mut self, mut log: LocalWal<S>) -> raft::Result<()> {
+        self.end_batch();
+        let mut batches = Vec::new();
         for step in self.steps {
             match step {
-                Step::Append(entries) => append(&log, &entries).await?,
-                Step::Change(change) => log.change(change).await.map_err(other)?,
+                Step::Append(entries) => batches.push(entries),
+                Step::Change(change) => {
+                    append_all(&log, &std::mem::take(&mut batches), None).await?;
+                    log.change(change).await.map_err(other)?;
+                }
             }
         }
-        let Some(mut hard_state) = self.hard_state else { return append(&log, &self.batch).await };
-        // A full disk can refuse the batch, and accept the hard state. So that must not commit an entry of the batch.
-        hard_state.commit = hard_state.commit.min(log.indices().end.get().saturating_sub(1));
-        let second = log.clone();
-        let mut appended = pin!(append(&second, &self.batch));
-        let first_poll = poll_fn(|cx| Poll::Ready(appended.as_mut().poll(cx))).await;
-        let put = put_hard_state(&mut log, &hard_state).await;
-        match first_poll {
-            Poll::Ready(result) => result.and(put),
-            Poll::Pending => appended.await.and(put),
-        }
+        append_all(&log, &batches, self.hard_state).await
     }
 
     fn end_batch(&mut self) {
@@ -70,10 +64,34 @@ impl Staged {
     }
 }
 
-async fn append<S: StorageProvider>(log: &LocalWal<S>, entries: &[Stored]) -> raft::Result<()> {
-    if entries.is_empty() {
-        return Ok(());
+/// Begins all appends before it waits for one. Each record names its index, so none can follow a refused one.
+async fn append_all<S: StorageProvider>(
+    log: &LocalWal<S>,
+    batches: &[Vec<Stored>],
+    hard_state: Option<HardState>,
+) -> raft::Result<()> {
+    let last_durable = log.indices().end.get().saturating_sub(1);
+    let mut appends = Vec::new();
+    for batch in batches {
+        let mut appended = Box::pin(append(log, batch));
+        match poll_fn(|cx| Poll::Ready(appended.as_mut().poll(cx))).await {
+            Poll::Ready(result) => result?,
+            Poll::Pending => appends.push(appended),
+        }
     }
+    let mut put = Ok(());
+    if let Some(mut hard_state) = hard_state {
+        // A full disk can refuse a batch, and accept the hard state. So that must not commit an entry of a batch.
+        hard_state.commit = hard_state.commit.min(last_durable);
+        put = put_hard_state(&mut log.clone(), &hard_state).await;
+    }
+    for appended in appends {
+        appended.await?;
+    }
+    put
+}
+
+async fn append<S: StorageProvider>(log: &LocalWal<S>, entries: &[Stored]) -> raft::Result<()> {
     let records: Vec<_> = entries.iter().map(Stored::record).collect();
     log.append_batch(&records).await.map(drop).map_err(other)
 }

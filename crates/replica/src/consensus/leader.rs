@@ -1,0 +1,229 @@
+//! The state and the duties that only a leader has.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use futures_channel::oneshot;
+use raft::eraftpb::{Entry, Message, MessageType};
+use samestep_emission::{Change, NodeId, Term};
+use samestep_provider_traits::StorageProvider;
+
+use super::invariants::Fact;
+use super::membership::Round;
+use super::state::{self, Note};
+use super::watchers::Watchers;
+use super::{Core, TIMEOUT};
+use crate::error::CallError;
+use crate::machine::Machine;
+
+pub(super) struct Leader {
+    pub(super) term: u64,
+    pub(super) elected_at: u64,
+    /// The entries that Raft gets together, after the current flush.
+    pub(super) inbox: Vec<Entry>,
+    /// The number of the next group of each origin.
+    pub(super) next_groups: BTreeMap<u64, u64>,
+    /// By the index that they wait for.
+    waiters: VecDeque<(u64, oneshot::Sender<()>)>,
+    pub(super) watchers: Watchers,
+    /// The round of each learner.
+    pub(super) rounds: BTreeMap<u64, Round>,
+    /// The values of the last notes.
+    time_ms: u64,
+    version: u32,
+    settled: u64,
+    /// The leader tries to hand over until this tick.
+    pub(super) leaves_until: u64,
+}
+
+/// Becomes ready when this node has applied an entry. It is cancelled if the node has lost its leadership before.
+pub(crate) type Applied = oneshot::Receiver<()>;
+
+/// The time that a leader gives to commands.
+#[derive(Default)]
+pub(super) struct Clock {
+    wall_ms: u64,
+    uptime_ms: u64,
+    /// The cluster's time at the uptime 0. The time continues from it while the wall clock is behind.
+    start_ms: u64,
+}
+
+impl Clock {
+    pub(super) fn keep_up_with(&mut self, time_ms: u64) {
+        // A margin keeps the rounding of two clocks from adding up.
+        if time_ms > self.now() + 1 {
+            self.start_ms = time_ms - self.uptime_ms;
+        }
+    }
+
+    fn now(&self) -> u64 {
+        self.wall_ms.max(self.start_ms + self.uptime_ms)
+    }
+}
+
+impl Leader {
+    pub(super) fn handle_applied(&mut self, index: u64) {
+        let due = self.waiters.partition_point(|(awaited, _)| *awaited <= index);
+        for (_, waiter) in self.waiters.drain(..due) {
+            let _may_have_left = waiter.send(());
+        }
+    }
+}
+
+impl<M: Machine, S: StorageProvider> Core<M, S> {
+    /// Proposes a change of the outbox, with the next flush.
+    ///
+    /// # Errors
+    ///
+    /// [`CallError::Refused`] if this node does not lead.
+    pub fn propose_change(&mut self, change: &Change<'_>) -> Result<(), CallError> {
+        self.check_leads()?;
+        self.push(state::outbox_entry(change));
+        Ok(())
+    }
+
+    /// Sets the time since 1970, and that of a monotonic clock.
+    pub(crate) fn set_clock(&mut self, wall: Duration, uptime: Duration) {
+        let millis = |time: Duration| time.as_secs() * 1000 + u64::from(time.subsec_millis());
+        self.clock.wall_ms = millis(wall);
+        self.clock.uptime_ms = millis(uptime);
+    }
+
+    /// Passes the inbox to Raft at once, and returns a signal for its last entry.
+    pub(crate) fn submit_now(&mut self) -> Applied {
+        self.submit();
+        let (waiter, applied) = oneshot::channel();
+        if let Some(leader) = self.leader.as_mut().filter(|leader| leader.inbox.is_empty()) {
+            leader.waiters.push_back((self.raw.raft.raft_log.last_index(), waiter));
+        }
+        applied
+    }
+
+    /// Whether entries wait for the next flush, which can take this node's commands along.
+    pub(crate) fn has_inbox(&self) -> bool {
+        self.leader.as_ref().is_some_and(|leader| !leader.inbox.is_empty())
+    }
+
+    /// Proposes the notes and changes that are due. Call it at each tick.
+    pub(crate) fn sweep(&mut self) {
+        if !self.serves() || self.check_leads().is_err() {
+            return;
+        }
+        self.sweep_watches();
+        if self.is_check_due() {
+            self.push(state::note_entry(Note::Check));
+        }
+        self.clock.keep_up_with(self.state.ledger.time_ms);
+        let versions = self.state.members.current.keys().map(|id| self.version_of(*id).unwrap_or(0));
+        let (version, now) = (versions.min().unwrap_or(0), self.clock.now());
+        let Some(leader) = &mut self.leader else { return };
+        if version > leader.version.max(self.state.ledger.version) && !self.raw.raft.has_pending_conf() {
+            leader.version = version;
+            leader.inbox.push(state::note_entry(Note::Version(version)));
+        }
+        // A note that is on its way will expire the same deadline.
+        if leader.time_ms <= self.state.ledger.time_ms && self.state.is_due(now) {
+            leader.time_ms = now;
+            leader.inbox.push(state::note_entry(Note::Time(now)));
+        }
+    }
+
+    pub(crate) fn check_leads(&self) -> Result<(), CallError> {
+        let leads = self.leader.is_some() && self.raw.raft.lead_transferee.is_none();
+        if leads { Ok(()) } else { Err(self.refusal()) }
+    }
+
+    pub(super) fn push(&mut self, entry: Entry) {
+        self.leader.as_mut().expect("only a leader must propose").inbox.push(entry);
+    }
+
+    /// Passes the inbox to Raft as one proposal. During a handover, the inbox waits.
+    pub(super) fn submit(&mut self) {
+        let (raft, now) = (&mut self.raw.raft, self.clock.now());
+        let is_ready = |leader: &&mut Leader| !leader.inbox.is_empty() && raft.lead_transferee.is_none();
+        let Some(leader) = self.leader.as_mut().filter(is_ready) else { return };
+        let mut entries = std::mem::take(&mut leader.inbox);
+        if now > leader.time_ms && entries.iter().any(|entry| state::group_id(entry).is_some()) {
+            leader.time_ms = now;
+            entries.insert(0, state::note_entry(Note::Time(now)));
+        }
+        let mut message = Message { from: self.options.id, entries: entries.into(), ..Message::default() };
+        message.set_msg_type(MessageType::MsgPropose);
+        raft.step(message).expect("a leader that is a member must accept proposals");
+    }
+
+    /// Proposes the note that follows a change of membership.
+    pub(super) fn settle(&mut self) {
+        if let (Some((index, _)), Some(leader)) = (self.state.ledger.unsettled, &mut self.leader)
+            && leader.settled < index
+        {
+            leader.settled = index;
+            leader.inbox.push(state::note_entry(Note::Settled(index)));
+        }
+    }
+
+    pub(super) fn tick_leader(&mut self) {
+        let Some(leader) = &self.leader else { return };
+        let (elected_at, is_leaving) = (leader.elected_at, self.ticks <= leader.leaves_until);
+        let is_active = |id: u64| {
+            let answered_at = self.peers.get(&id).and_then(|peer| peer.answered_at).unwrap_or(0);
+            id == self.options.id || self.ticks < answered_at.max(elected_at) + 2 * TIMEOUT
+        };
+        // raft-rs would demand an answer in each of its fixed periods, so a single late one could depose the leader.
+        let active: Vec<u64> =
+            self.raw.raft.prs().iter().map(|(id, _)| *id).filter(|id| is_active(*id)).collect();
+        if self.raw.raft.check_quorum && !self.state.members.has_majority(is_active) {
+            return self.step_down();
+        }
+        for (id, progress) in self.raw.raft.mut_prs().iter_mut() {
+            progress.recent_active = active.contains(id);
+        }
+        self.raw.tick();
+        self.watch_progress();
+        self.promote_learner();
+        if is_leaving || self.is_disk_stalled() {
+            self.hand_over();
+        }
+    }
+
+    pub(super) fn step_down(&mut self) {
+        let term = self.raw.raft.term;
+        self.raw.raft.become_follower(term, raft::INVALID_ID);
+        self.follow_role();
+    }
+
+    /// Starts an epoch of the outbox if this node has won an election. Ends the work of a leader if it has lost one.
+    pub(super) fn follow_role(&mut self) {
+        let term = (self.is_leader() && !self.is_stopped).then_some(self.raw.raft.term);
+        if term == self.leader.as_ref().map(|leader| leader.term) {
+            return;
+        }
+        self.leader = None;
+        let Some(term) = term else { return };
+        self.report(Fact::Leads { term });
+        self.peers.values_mut().for_each(|peer| peer.begin_term(self.ticks));
+        self.checks.is_due = true;
+        self.clock.keep_up_with(self.state.ledger.time_ms);
+        // Each command of this term follows these entries. An entry of an earlier leader may still set other limits.
+        let start = Change::StartEpoch { term: Term::new(term), node: NodeId::new(self.options.id) };
+        self.leader = Some(Leader {
+            term,
+            elected_at: self.ticks,
+            inbox: [Change::Configure(self.options.outbox_limits()), start]
+                .iter()
+                .map(state::outbox_entry)
+                .collect(),
+            next_groups: BTreeMap::new(),
+            waiters: VecDeque::new(),
+            watchers: Watchers::new(&self.options, self.ticks),
+            rounds: BTreeMap::new(),
+            time_ms: 0,
+            version: 0,
+            settled: 0,
+            leaves_until: 0,
+        });
+        self.submit();
+        // The appends may wait behind older data, on their own connection.
+        self.raw.ping();
+    }
+}

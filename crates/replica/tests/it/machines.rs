@@ -1,0 +1,136 @@
+//! The time and the version that a machine sees, and machines that differ.
+
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::convert::identity;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use samestep_memory_providers::{MemoryProviders, MemoryWorld};
+use samestep_provider_traits::{Providers, TimeProvider};
+use samestep_replica::{Error, Events, Machine, Replica};
+
+use crate::cluster::Cluster;
+
+/// Each command takes a lease of a second. `STEP` is added to the count, which differs between wrong machines.
+#[derive(Default)]
+struct Leases<const VERSION: u32, const STEP: u64 = 1> {
+    ends: VecDeque<SystemTime>,
+    count: u64,
+}
+
+thread_local!(static SNAPSHOTS: Cell<usize> = const { Cell::new(0) });
+
+impl<const VERSION: u32, const STEP: u64> Machine for Leases<VERSION, STEP> {
+    type Reply = (SystemTime, u32);
+
+    const VERSION: u32 = VERSION;
+
+    fn apply(&mut self, _: &[u8], events: &mut Events) -> Self::Reply {
+        self.ends.push_back(events.time() + Duration::from_secs(1));
+        self.count += STEP;
+        (events.time(), events.version())
+    }
+
+    /// The order of the leases changes with each call, like that of a hash map.
+    fn snapshot(&self) -> Box<dyn Iterator<Item = Vec<u8>>> {
+        let millis =
+            |end: &SystemTime| end.duration_since(UNIX_EPOCH).unwrap().as_millis().try_into().unwrap();
+        let mut ends: Vec<u64> = self.ends.iter().map(millis).collect();
+        ends.rotate_left(SNAPSHOTS.replace(SNAPSHOTS.get() + 1) % self.ends.len().max(1));
+        Box::new([[self.count].into_iter().chain(ends).flat_map(u64::to_le_bytes).collect()].into_iter())
+    }
+
+    fn restore(&mut self, part: &[u8]) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let mut numbers = part.as_chunks().0.iter().map(|number| u64::from_le_bytes(*number));
+        self.count = numbers.next().ok_or("no count")?;
+        self.ends = numbers.map(|millis| UNIX_EPOCH + Duration::from_millis(millis)).collect();
+        self.ends.make_contiguous().sort();
+        Ok(())
+    }
+
+    fn deadline(&self) -> Option<SystemTime> {
+        self.ends.front().copied()
+    }
+
+    fn expire(&mut self, events: &mut Events) {
+        self.ends.pop_front();
+        events.emit("expired", "");
+    }
+}
+
+async fn open<M: Machine>(cluster: &Cluster, id: u64) -> Result<Replica<M, MemoryProviders>, Error> {
+    cluster.sleep(1).await;
+    Replica::open(cluster.world.clone(), cluster.options(id)).await
+}
+
+fn with_founders(test: impl AsyncFnOnce(&Cluster)) {
+    MemoryWorld::new(1).block_on(async |world| {
+        let cluster = Cluster::new(world.clone(), 3, identity);
+        world.time().timeout(Duration::from_secs(300), test(&cluster)).await.unwrap();
+    });
+}
+
+#[test]
+fn leases_expire_on_time_and_a_changing_order_stops_no_node() {
+    with_founders(async |cluster| {
+        let mut nodes = Vec::new();
+        for id in 1..=3 {
+            nodes.push(open::<Leases<0>>(cluster, id).await.unwrap());
+        }
+        let ((), mut follower) = nodes[1].follow("expired", |_| ()).await.unwrap();
+        for node in nodes.iter().cycle().take(6) {
+            let mut ends = Vec::new();
+            for _ in 0..3 {
+                ends.push(node.propose("").await.unwrap().0 + Duration::from_secs(1));
+                cluster.sleep(200).await;
+            }
+            for end in ends {
+                follower.next().await.unwrap();
+                assert!(
+                    cluster.world.time().wall_clock().duration_since(end).unwrap()
+                        < Duration::from_millis(100)
+                );
+            }
+        }
+        cluster.sleep(20_000).await;
+        for node in &nodes {
+            assert_eq!(node.read(|leases| (leases.count, leases.ends.len())).await, Ok((18, 0)));
+        }
+    });
+}
+
+#[test]
+fn the_version_rises_with_the_last_member_and_then_stops_an_old_node() {
+    with_founders(async |cluster| {
+        let (new, _other) =
+            (open::<Leases<2>>(cluster, 1).await.unwrap(), open::<Leases<3>>(cluster, 2).await);
+        let old = open::<Leases<1>>(cluster, 3).await.unwrap();
+        assert_eq!(new.propose("").await.unwrap().1, 1);
+        old.close().await.unwrap();
+        cluster.sleep(5000).await;
+        assert_eq!(new.propose("").await.unwrap().1, 1);
+        let upgraded = open::<Leases<2>>(cluster, 3).await.unwrap();
+        cluster.sleep(2000).await;
+        assert_eq!(upgraded.propose("").await.unwrap().1, 2);
+        upgraded.close().await.unwrap();
+        let error = open::<Leases<1>>(cluster, 3).await.unwrap().stopped().await;
+        assert!(matches!(error, Error::Outdated { version: 1, needed: 2 }), "{error}");
+    });
+}
+
+/// The wrong node is the first leader.
+#[test]
+fn a_node_outside_the_majority_stops_for_good() {
+    with_founders(async |cluster| {
+        let wrong = open::<Leases<0, 2>>(cluster, 1).await.unwrap();
+        let others = [open::<Leases<0>>(cluster, 2).await.unwrap(), open(cluster, 3).await.unwrap()];
+        wrong.propose("").await.unwrap();
+        assert!(matches!(wrong.stopped().await, Error::Diverged { id: 1, .. }));
+        drop(wrong);
+        assert!(matches!(open::<Leases<0>>(cluster, 1).await, Err(Error::Diverged { id: 1, .. })));
+        cluster.sleep(10_000).await;
+        for node in &others {
+            assert_eq!(node.read(|leases| leases.count).await, Ok(1));
+        }
+    });
+}
