@@ -1,149 +1,189 @@
-//! One client: its requests go to the shards that own their keys, and the replies return in the order of the requests.
+//! One client of a [`Service`]: its requests run in batches, and the replies return in the order of the requests.
 
 use std::cell::RefCell;
 use std::pin::pin;
 
-use bytes::{Buf, Bytes, BytesMut};
-use futures_util::future::{Either, join_all, pending, select};
+use bytes::{Buf, BytesMut};
+use futures_util::future::{Either, pending, select};
 use futures_util::stream::{self, Stream, StreamExt, TryStreamExt};
-use samestep_provider_traits::TcpStream;
+use samestep_provider_traits::{IoBuf, TcpStream};
 
 use crate::Error;
-use crate::resp::{self, NoRequest, Request, Session};
-use crate::store::{Command, Reply};
+use crate::clients::Permit;
+use crate::resp::{self, NoRequest, Output, Reply, Request, Session};
 
-/// The source of the next reply.
-enum Source {
-    Shard { shard: usize, is_resp3: bool },
-    Encoded(&'static str),
-    Text(Bytes),
+/// The part of a server that differs from other servers. Each client has its own value.
+pub trait Service {
+    /// A decoded request.
+    type Command;
+
+    /// Decodes the words of a request, or returns the text of its error reply.
+    fn decode(words: &[&[u8]]) -> Result<Self::Command, &'static str>;
+
+    /// Runs all commands that have arrived together, and returns one reply for each. They have at most 2 MiB. An error
+    /// ends the connection without a reply.
+    fn execute(&mut self, commands: Vec<Self::Command>) -> impl Future<Output = Result<Vec<Reply>, Error>>;
+
+    /// Whether the client has a subscription.
+    fn is_subscribed(&self) -> bool {
+        false
+    }
+
+    /// Waits for the next messages of the subscriptions. The future may be dropped at any time. An error is the client's
+    /// last reply.
+    fn messages(&mut self) -> impl Future<Output = Result<Vec<Reply>, Reply>> {
+        pending()
+    }
 }
 
-/// Serves a client until it leaves. `execute` runs commands on the shard with the given number.
-///
-/// All requests that have arrived run together, so a pipeline needs one call and one sync per shard. If a shard fails,
-/// the connection ends without a reply, because the outcome of its writes is unknown.
-pub async fn serve(
-    stream: impl TcpStream,
-    shard_count: usize,
-    execute: impl AsyncFn(usize, Vec<Command>) -> Result<Vec<Reply>, Error>,
-) -> Result<(), Error> {
-    let (input, mut output) = (RefCell::new(BytesMut::new()), Vec::new());
-    let mut reads = pin!(receive(&stream, &input));
-    let (mut sources, mut session) = (Vec::new(), Session::default());
-    let mut batches: Vec<Vec<Command>> = (0..shard_count).map(|_| Vec::new()).collect();
-    let mut replies: Vec<_> = (0..shard_count).map(|_| Vec::new().into_iter()).collect();
-    loop {
-        let stop = take_requests(&mut input.borrow_mut(), &mut session, &mut sources, &mut batches);
-        if sources.is_empty() {
-            let last_reply = match stop {
-                NoRequest::Incomplete if reads.try_next().await?.is_some() => continue,
-                NoRequest::Incomplete => return Ok(()),
-                NoRequest::Refused(error) => error,
-                NoRequest::Quit => resp::OK,
+/// The requests that run together.
+struct Batch<C> {
+    commands: Vec<C>,
+    /// For each request, its reply unless it is a command, and whether its reply uses RESP3.
+    slots: Vec<(Option<Reply>, bool)>,
+}
+
+/// The bytes that have arrived, and are not parsed yet.
+struct Input {
+    bytes: BytesMut,
+    permit: Permit,
+}
+
+/// The sending half of a connection. It also receives, because some clients read nothing until they have sent all.
+struct Sender<'a, T, R> {
+    stream: &'a T,
+    reads: R,
+    output: Output,
+}
+
+/// Serves a client until it leaves.
+pub async fn serve<S: Service>(stream: impl TcpStream, permit: Permit, mut service: S) -> Result<(), Error> {
+    let input = RefCell::new(Input { bytes: BytesMut::new(), permit });
+    let reads = pin!(receive(&stream, &input));
+    let mut sender = Sender { stream: &stream, reads, output: Output::default() };
+    let (mut session, mut batch) = (Session::default(), Batch { commands: Vec::new(), slots: Vec::new() });
+    let last_reply = loop {
+        session.is_subscribed = service.is_subscribed();
+        let stop = input.borrow_mut().take_requests::<S>(&mut session, &mut batch)?;
+        if batch.slots.is_empty() {
+            match stop {
+                NoRequest::Incomplete => {}
+                NoRequest::Refused(error) => break Reply::Error(error.into()),
+                NoRequest::Quit => break resp::OK,
+            }
+            let messages = match select(pin!(service.messages()), sender.reads.try_next()).await {
+                Either::Left((Ok(messages), _)) => messages,
+                Either::Left((Err(reply), _)) => break reply,
+                Either::Right((Ok(Some(())), _)) => continue,
+                Either::Right((end, _)) => return end.map(drop),
             };
-            output.extend(last_reply.bytes());
-            send(&stream, &mut output, &mut reads).await?;
-            // A close with unread input would reset the connection, and the client might not get the reply.
-            stream.shutdown().await?;
-            while reads.try_next().await?.is_some() {
-                input.take();
-            }
-            return Ok(());
+            sender.send(messages.into_iter().map(|message| (session.adapt(message), session.is_resp3))).await?;
+        } else {
+            let mut replies = service.execute(std::mem::take(&mut batch.commands)).await?.into_iter();
+            let fill = |(reply, is_resp3): (Option<Reply>, bool)| {
+                (reply.or_else(|| replies.next()).expect("each command must have a reply"), is_resp3)
+            };
+            sender.send(batch.slots.drain(..).map(fill)).await?;
         }
-
-        let wanted = batches.iter_mut().enumerate().filter(|(_, batch)| !batch.is_empty());
-        let calls = wanted.map(async |(shard, batch)| (shard, execute(shard, std::mem::take(batch)).await));
-        for (shard, outcome) in join_all(calls).await {
-            replies[shard] = outcome?.into_iter();
-        }
-
-        for source in sources.drain(..) {
-            match source {
-                Source::Shard { shard, is_resp3 } => {
-                    resp::encode(&replies[shard].next().expect("one per command"), is_resp3, &mut output);
-                }
-                Source::Encoded(reply) => output.extend(reply.bytes()),
-                Source::Text(text) => resp::encode(&Reply::Value(Some(text)), false, &mut output),
-            }
-            // Short requests can ask for many large values.
-            if output.len() > CHUNK_BYTES {
-                send(&stream, &mut output, &mut reads).await?;
-            }
-        }
-        send(&stream, &mut output, &mut reads).await?;
+    };
+    drop(service);
+    sender.send([(last_reply, session.is_resp3)]).await?;
+    // A close with unread input would reset the connection, and the client might not get the reply.
+    stream.shutdown().await?;
+    while sender.reads.try_next().await?.is_some() {
+        input.borrow_mut().bytes = BytesMut::new();
     }
+    Ok(())
 }
 
-/// Moves the first requests of `input` to `sources`, and their commands to `batches`. If it moves none, the result says why.
-fn take_requests(
-    input: &mut BytesMut,
-    session: &mut Session,
-    sources: &mut Vec<Source>,
-    batches: &mut [Vec<Command>],
-) -> NoRequest {
-    let mut rest = &input[..];
-    let stop = loop {
-        if input.len() - rest.len() > ROUND_BYTES {
-            break NoRequest::Incomplete;
-        }
-        sources.push(match resp::parse(&mut rest, session) {
-            Ok(Request::Command(command)) => {
-                let shard = crc32fast::hash(command.key()) as usize % batches.len();
-                batches[shard].push(command);
-                Source::Shard { shard, is_resp3: session.is_resp3 }
+impl Input {
+    /// Moves the first requests to `batch`. If it moves none, the result says why.
+    fn take_requests<S: Service>(
+        &mut self,
+        session: &mut Session,
+        batch: &mut Batch<S::Command>,
+    ) -> Result<NoRequest, Error> {
+        let mut rest = &self.bytes[..];
+        let mut stop = NoRequest::Incomplete;
+        while self.bytes.len() - rest.len() < BATCH_BYTES && batch.slots.len() < BATCH_REQUESTS_MAX {
+            match resp::parse(&mut rest, session) {
+                Ok(Request::Answered(reply)) => batch.slots.push((Some(reply), session.is_resp3)),
+                Ok(Request::Command(words)) => {
+                    let error = S::decode(&words).map(|command| batch.commands.push(command)).err();
+                    batch.slots.push((error.map(|error| Reply::Error(error.into())), session.is_resp3));
+                    // The meaning of the next request depends on the outcome of this one.
+                    if resp::changes_subscriptions(&words) {
+                        break;
+                    }
+                }
+                Err(reason) => {
+                    stop = reason;
+                    break;
+                }
             }
-            Ok(Request::Answered(reply)) => Source::Encoded(reply),
-            Ok(Request::Echo(text)) => Source::Text(text),
-            Ok(Request::Other(_)) => Source::Encoded(resp::UNKNOWN_COMMAND),
-            Err(stop) => break stop,
-        });
-    };
-    let taken = input.len() - rest.len();
-    input.advance(taken);
-    // An idle client must not keep the memory of a long pipeline.
-    if input.is_empty() && input.try_reclaim(4 * CHUNK_BYTES) {
-        *input = BytesMut::new();
+        }
+        let taken = self.bytes.len() - rest.len();
+        self.bytes.advance(taken);
+        // A client must not keep the memory of a long pipeline.
+        if taken > 0 && self.bytes.len() < CHUNK_BYTES && self.bytes.try_reclaim(4 * CHUNK_BYTES) {
+            self.bytes = self.bytes[..].into();
+        }
+        self.permit.hold(self.bytes.len()).map(|()| stop)
     }
-    stop
 }
 
 /// Each item has added bytes to `input`. A read in flight belongs to the result, so a caller may stop waiting for it.
-pub fn receive(stream: &impl TcpStream, input: &RefCell<BytesMut>) -> impl Stream<Item = Result<(), Error>> {
+fn receive(stream: &impl TcpStream, input: &RefCell<Input>) -> impl Stream<Item = Result<(), Error>> {
     let read = move |buffer: Vec<u8>| async move {
         let (count, buffer) = stream.read(buffer).await;
         let count = count?;
-        input.borrow_mut().extend_from_slice(&buffer[..count]);
-        if input.borrow().len() > INPUT_BYTES_MAX {
-            return Err("the client sends too many requests before it reads a reply".into());
-        }
+        let Input { bytes, permit } = &mut *input.borrow_mut();
+        bytes.extend_from_slice(&buffer[..count]);
+        permit.hold(bytes.len())?;
         Ok((count > 0).then_some(((), buffer)))
     };
     stream::try_unfold(Vec::with_capacity(CHUNK_BYTES), read).fuse()
 }
 
-/// Sends the content of `buffer`, and empties it. Receives meanwhile: some clients read nothing until they have sent all.
-pub async fn send(
-    stream: &impl TcpStream,
-    buffer: &mut Vec<u8>,
-    reads: &mut (impl Stream<Item = Result<(), Error>> + Unpin),
-) -> Result<(), Error> {
-    let read_ahead = async {
-        while reads.try_next().await?.is_some() {}
-        pending().await
-    };
-    match select(pin!(stream.write_all(std::mem::take(buffer))), pin!(read_ahead)).await {
-        Either::Left(((sent, used), _)) => {
-            *buffer = used;
-            buffer.clear();
-            Ok(sent?)
+impl<T: TcpStream, R: Stream<Item = Result<(), Error>> + Unpin> Sender<'_, T, R> {
+    /// Encodes only as much as the client reads, because short requests can ask for many large values.
+    async fn send(&mut self, replies: impl IntoIterator<Item = (Reply, bool)>) -> Result<(), Error> {
+        for (reply, is_resp3) in replies {
+            self.output.push(reply, is_resp3);
+            if !self.output.shared.is_empty() || self.output.tail.len() > CHUNK_BYTES {
+                self.flush().await?;
+            }
         }
-        Either::Right((failed, _)) => failed,
+        self.flush().await
+    }
+
+    async fn flush(&mut self) -> Result<(), Error> {
+        let Output { shared, mut tail } = std::mem::take(&mut self.output);
+        for bytes in shared {
+            self.write(bytes).await?;
+        }
+        if !tail.is_empty() {
+            tail = self.write(tail).await?;
+            tail.clear();
+        }
+        self.output.tail = tail;
+        Ok(())
+    }
+
+    async fn write<B: IoBuf>(&mut self, buffer: B) -> Result<B, Error> {
+        let read_ahead = async {
+            while self.reads.try_next().await?.is_some() {}
+            pending().await
+        };
+        match select(pin!(self.stream.write_all(buffer)), pin!(read_ahead)).await {
+            Either::Left(((sent, buffer), _)) => Ok(sent.map(|()| buffer)?),
+            Either::Right((failed, _)) => failed,
+        }
     }
 }
 
 const CHUNK_BYTES: usize = 16 << 10;
-/// The requests that run together end after this many bytes, so that their batch stays far below the limit of the log.
-const ROUND_BYTES: usize = 1 << 20;
-/// Maximum number of bytes that a client may send ahead of the replies that it reads. Beyond it, the connection ends.
-const INPUT_BYTES_MAX: usize = 256 << 20;
+/// A batch ends after this many bytes, so that it stays far below the limits of a log.
+const BATCH_BYTES: usize = 1 << 20;
+/// Maximum number of requests in a batch. It bounds the time for which one client occupies its thread.
+const BATCH_REQUESTS_MAX: usize = 4096;

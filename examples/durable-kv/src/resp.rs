@@ -1,22 +1,17 @@
-//! The part of RESP, the protocol of Redis, that this server speaks.
+//! The part of RESP, the protocol of Redis, that does not depend on a server's commands.
 
+use std::borrow::Cow;
 use std::io::Write;
 
 use bytes::Bytes;
 
-use crate::store::{Command, DELETE, GET, Reply, SET};
-
 /// A complete request.
 #[derive(Debug)]
-pub enum Request {
-    /// A command for the shard that owns its key.
-    Command(Command),
-    /// A request that needs no shard, with its encoded reply.
-    Answered(&'static str),
-    /// A request whose reply is this string.
-    Echo(Bytes),
-    /// The words of a request that this server does not have. Its reply is [`UNKNOWN_COMMAND`].
-    Other(Vec<Bytes>),
+pub enum Request<'a> {
+    /// The words of a request for the server.
+    Command(Vec<&'a [u8]>),
+    /// A request that concerns only the connection, with its reply.
+    Answered(Reply),
 }
 
 /// The reason why the input does not start with a request.
@@ -24,82 +19,164 @@ pub enum Request {
 pub enum NoRequest {
     /// More bytes must arrive.
     Incomplete,
-    /// The connection must end with this encoded error.
+    /// The connection must end with this error.
     Refused(&'static str),
     /// The client has asked to end the connection.
     Quit,
 }
 
+/// A reply, or a message of a subscription.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reply {
+    /// Bytes that are RESP already.
+    Encoded(&'static str),
+    /// A code such as `ERR`, and a message.
+    Error(Cow<'static, str>),
+    /// A number.
+    Integer(usize),
+    /// A string.
+    Bulk(Bytes),
+    /// A missing value.
+    Nil,
+    /// An array that belongs to a subscription.
+    Push(Vec<Self>),
+    /// Any number of replies to one request.
+    Several(Vec<Self>),
+}
+
+/// Encoded replies.
+#[derive(Debug, Default)]
+pub(crate) struct Output {
+    /// These come first. A large value is not copied, so all clients that wait for it share its memory.
+    pub(crate) shared: Vec<Bytes>,
+    pub(crate) tail: Vec<u8>,
+}
+
 /// The state of one connection.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Session {
     /// Whether the client has sent `HELLO 3`.
     pub is_resp3: bool,
+    /// Whether the client has a subscription.
+    pub is_subscribed: bool,
     /// Whether the client has sent `MULTI`, and no `EXEC` or `DISCARD` since.
     is_in_transaction: bool,
+    /// Whether the client has named ioredis as its library.
+    is_ioredis: bool,
 }
 
 /// Takes the request at the start of `input`: an array of bulk strings, or a line of words.
-pub fn parse(input: &mut &[u8], session: &mut Session) -> Result<Request, NoRequest> {
+pub fn parse<'a>(input: &mut &'a [u8], session: &mut Session) -> Result<Request<'a>, NoRequest> {
     let is_inline = input.first().is_some_and(|byte| byte.is_ascii_alphabetic() || b"\r\n".contains(byte));
     let (words, end) = if is_inline { parse_line(input)? } else { parse_array(input)? };
-    let is_word = |at: usize, word: &str| words[at].eq_ignore_ascii_case(word.as_bytes());
-    let is = |name| is_word(0, name);
-    let request = match words[..] {
-        [] if is_inline => Request::Answered(""),
-        [_] if is("QUIT") => return Err(NoRequest::Quit),
-        // Redis answers in the same way if it refuses a command of a transaction, so each client understands it.
-        [_] if is("MULTI") && !session.is_in_transaction => {
-            session.is_in_transaction = true;
-            Request::Answered(OK)
-        }
-        [_] if session.is_in_transaction && (is("EXEC") || is("DISCARD")) => {
-            session.is_in_transaction = false;
-            Request::Answered(if is("EXEC") { ABORTED } else { OK })
-        }
-        _ if session.is_in_transaction => Request::Answered(NO_TRANSACTIONS),
-        [_, key] if is("GET") => Request::Command(Command::new(GET, key, b"")),
-        [_, key, value] if is("SET") => Request::Command(Command::new(SET, key, value)),
-        [_, key] if is("DEL") => Request::Command(Command::new(DELETE, key, b"")),
-        // Clients send the others by themselves, to open and check a connection.
-        [_] if is("PING") => Request::Answered("+PONG\r\n"),
-        [_, text] if is("PING") || is("ECHO") => Request::Echo(Bytes::copy_from_slice(text)),
-        [_, ..] if is("INFO") => {
-            Request::Echo("# Server\r\nredis_mode:standalone\r\nloading:0\r\nrole:master\r\n".into())
-        }
-        [_, b"0"] if is("SELECT") => Request::Answered(OK),
-        [_, _, _, ..] if is("CLIENT") && (is_word(1, "SETNAME") || is_word(1, "SETINFO")) => {
-            Request::Answered(OK)
-        }
-        [_, version @ (b"2" | b"3"), ref rest @ ..]
-            if is("HELLO") && (rest.is_empty() || rest.len() == 2 && is_word(2, "SETNAME")) =>
-        {
-            session.is_resp3 = version == b"3";
-            Request::Answered(if session.is_resp3 {
-                "%1\r\n$5\r\nproto\r\n:3\r\n"
-            } else {
-                "*2\r\n$5\r\nproto\r\n:2\r\n"
-            })
-        }
-        _ => Request::Other(words.into_iter().map(Bytes::copy_from_slice).collect()),
-    };
+    if matches!(words[..], [name] if name.eq_ignore_ascii_case(b"QUIT")) {
+        return Err(NoRequest::Quit);
+    }
     *input = &input[end..];
-    Ok(request)
+    let reply = if is_inline && words.is_empty() { Some(Reply::Encoded("")) } else { session.answer(&words) };
+    Ok(reply.map_or(Request::Command(words), Request::Answered))
 }
 
-/// Appends the encoding of `reply` to `output`.
-pub fn encode(reply: &Reply, is_resp3: bool, output: &mut Vec<u8>) {
-    match reply {
-        Reply::Done => output.extend(OK.as_bytes()),
-        Reply::Refused => output.extend(DISK_FULL.as_bytes()),
-        Reply::Deleted(existed) => output.extend(if *existed { b":1\r\n" } else { b":0\r\n" }),
-        Reply::Value(None) if is_resp3 => output.extend(b"_\r\n"),
-        Reply::Value(None) => output.extend(b"$-1\r\n"),
-        Reply::Value(Some(value)) => {
-            write!(output, "${}\r\n", value.len()).expect("a vector accepts all bytes");
-            output.extend_from_slice(value);
-            output.extend(b"\r\n");
+/// Whether a request is `SUBSCRIBE`, `PSUBSCRIBE`, or one of their opposites.
+pub(crate) fn changes_subscriptions(words: &[&[u8]]) -> bool {
+    let names = ["SUBSCRIBE", "PSUBSCRIBE", "UNSUBSCRIBE", "PUNSUBSCRIBE"];
+    words.first().is_some_and(|first| names.iter().any(|name| first.eq_ignore_ascii_case(name.as_bytes())))
+}
+
+impl Session {
+    /// ioredis throws on nil in a `pmessage`, and turns it into an empty string in a `message`. So it gets that string.
+    pub(crate) fn adapt(&self, mut message: Reply) -> Reply {
+        if let Reply::Push(elements) = &mut message
+            && let Some(last @ Reply::Nil) = elements.last_mut()
+            && self.is_ioredis
+        {
+            *last = Reply::bulk("");
         }
+        message
+    }
+
+    /// Returns `None` if the request is for the server.
+    fn answer(&mut self, words: &[&[u8]]) -> Option<Reply> {
+        let is_word = |at: usize, word: &str| words[at].eq_ignore_ascii_case(word.as_bytes());
+        let is = |name| is_word(0, name);
+        // RESP2 does not mark messages, so a subscriber could mistake an ordinary reply for one.
+        let only_listens = self.is_subscribed && !self.is_resp3;
+        Some(match words {
+            [_, text @ ..] if only_listens && is("PING") && text.len() < 2 => {
+                Reply::Push(vec![Reply::bulk("pong"), Reply::bulk(text.concat())])
+            }
+            _ if only_listens && !changes_subscriptions(words) => Reply::Error(SUBSCRIBED.into()),
+            // Redis answers in the same way if it refuses a command of a transaction, so each client understands it.
+            [_] if is("MULTI") && !self.is_in_transaction => {
+                self.is_in_transaction = true;
+                OK
+            }
+            [_] if self.is_in_transaction && (is("EXEC") || is("DISCARD")) => {
+                self.is_in_transaction = false;
+                if is("EXEC") { Reply::Error(ABORTED.into()) } else { OK }
+            }
+            _ if self.is_in_transaction => Reply::Error(NO_TRANSACTIONS.into()),
+            // Clients send the others by themselves, to open and check a connection.
+            [_] if is("PING") => Reply::Encoded("+PONG\r\n"),
+            [_, text] if is("PING") || is("ECHO") => Reply::bulk(text.to_vec()),
+            [_, ..] if is("INFO") => {
+                Reply::bulk("# Server\r\nredis_mode:standalone\r\nloading:0\r\nrole:master\r\n")
+            }
+            [_, b"0"] if is("SELECT") => OK,
+            [_, _, _, ..] if is("CLIENT") && (is_word(1, "SETNAME") || is_word(1, "SETINFO")) => {
+                self.is_ioredis |= is_word(2, "LIB-NAME") && words.last()?.starts_with(b"ioredis");
+                OK
+            }
+            [_, version @ (b"2" | b"3"), rest @ ..]
+                if is("HELLO") && (rest.is_empty() || rest.len() == 2 && is_word(2, "SETNAME")) =>
+            {
+                self.is_resp3 = version == b"3";
+                Reply::Encoded(if self.is_resp3 {
+                    "%1\r\n$5\r\nproto\r\n:3\r\n"
+                } else {
+                    "*2\r\n$5\r\nproto\r\n:2\r\n"
+                })
+            }
+            _ => return None,
+        })
+    }
+}
+
+impl Reply {
+    /// A string.
+    pub fn bulk(bytes: impl Into<Bytes>) -> Self {
+        Self::Bulk(bytes.into())
+    }
+}
+
+impl Output {
+    pub(crate) fn push(&mut self, reply: Reply, is_resp3: bool) {
+        match reply {
+            Reply::Encoded(text) => self.tail.extend(text.as_bytes()),
+            // The text may quote a client's words, and a line break would end it.
+            Reply::Error(text) => self.line('-', text.replace(['\r', '\n'], " ")),
+            Reply::Integer(number) => self.line(':', number),
+            Reply::Nil => self.tail.extend(if is_resp3 { &b"_\r\n"[..] } else { b"$-1\r\n" }),
+            Reply::Bulk(value) => {
+                self.line('$', value.len());
+                if value.len() > COPIED_BYTES_MAX {
+                    self.shared.extend([std::mem::take(&mut self.tail).into(), value]);
+                } else {
+                    self.tail.extend_from_slice(&value);
+                }
+                self.tail.extend(b"\r\n");
+            }
+            Reply::Push(elements) => {
+                self.line(if is_resp3 { '>' } else { '*' }, elements.len());
+                self.push(Reply::Several(elements), is_resp3);
+            }
+            Reply::Several(replies) => replies.into_iter().for_each(|reply| self.push(reply, is_resp3)),
+        }
+    }
+
+    fn line(&mut self, marker: char, content: impl std::fmt::Display) {
+        write!(self.tail, "{marker}{content}\r\n").expect("a vector accepts all bytes");
     }
 }
 
@@ -159,16 +236,14 @@ fn parse_header(input: &[u8], start: usize, marker: u8) -> Result<(usize, usize)
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 const WORDS_MAX: usize = 64;
 const DIGITS_MAX: usize = 9;
+const COPIED_BYTES_MAX: usize = 32 << 10;
 
-const TOO_LARGE: NoRequest = NoRequest::Refused("-ERR a request may have at most 1 MiB and 64 words\r\n");
-const MALFORMED: NoRequest = NoRequest::Refused(
-    "-ERR a request must be a RESP array of bulk strings, or a line of words without quotes\r\n",
-);
+const TOO_LARGE: NoRequest = NoRequest::Refused("ERR a request may have at most 1 MiB and 64 words");
+const MALFORMED: NoRequest =
+    NoRequest::Refused("ERR a request must be a RESP array of bulk strings, or a line of words without quotes");
 /// The reply to a request that has succeeded.
-pub const OK: &str = "+OK\r\n";
-const NO_TRANSACTIONS: &str = "-ERR this server has no transactions: use a pipeline without MULTI\r\n";
-const ABORTED: &str = "-EXECABORT this server has no transactions: use a pipeline without MULTI\r\n";
-const DISK_FULL: &str = "-ERR the disk is full, or refuses new files: delete keys, or free some space\r\n";
-/// The reply to [`Request::Other`].
-pub const UNKNOWN_COMMAND: &str =
-    "-ERR unknown command or arguments: use GET key, SET key value, DEL key or PING\r\n";
+pub const OK: Reply = Reply::Encoded("+OK\r\n");
+const NO_TRANSACTIONS: &str = "ERR this server has no transactions: use a pipeline without MULTI";
+const ABORTED: &str = "EXECABORT this server has no transactions: use a pipeline without MULTI";
+const SUBSCRIBED: &str = "ERR a subscriber may send only (P)SUBSCRIBE, (P)UNSUBSCRIBE, PING and QUIT: \
+    use another connection, or HELLO 3";

@@ -3,15 +3,14 @@
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::{FutureExt, select};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use samestep_durable_kv::clients::{self, Permit};
+use samestep_durable_kv::router::Router;
 use samestep_durable_kv::store::Store;
 use samestep_durable_kv::{Error, connection};
 use samestep_provider_traits::{
-    NetworkProvider, Providers, TaskProvider, TcpListener, TcpStream, TimeProvider,
+    NetworkProvider, Providers, TaskProvider, TcpListener, TcpStream,
 };
 use samestep_uring_rt::{CallError, DriverChoice, Runtime, Shard, Sharded, UringProviders, run_shards};
 
@@ -57,7 +56,7 @@ async fn run_shard(shard: Shard, options: Options) -> Result<(), Error> {
     if shard.number() == 0 {
         let listener = part.world.network().bind(options.listen).await;
         let listener = listener.map_err(|error| format!("cannot listen on {}: {error}", options.listen))?;
-        let clients_max = clients_max(shard.count())?;
+        let clients_max = clients::clients_max(|_| 32 * (1 + shard.count()))?;
         println!("listening on {}", listener.local_addr()?);
         drop(part.world.task().spawn("accept", accept(listener, clients_max, Rc::clone(&part), parts)));
     }
@@ -65,44 +64,24 @@ async fn run_shard(shard: Shard, options: Options) -> Result<(), Error> {
     select(pin!(part.store.maintain()), pin!(other_shard_ends)).await.factor_first().0
 }
 
-/// Raises the limit of open files, and returns the part of it that the shards and their logs do not need.
-fn clients_max(shard_count: usize) -> Result<usize, Error> {
-    let hard = getrlimit(Resource::Nofile).maximum;
-    let _may_be_refused = setrlimit(Resource::Nofile, Rlimit { current: hard, maximum: hard });
-    let limit = usize::try_from(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))?;
-    let needed = 32 * (1 + shard_count);
-    let spare = limit.checked_sub(needed).filter(|spare| *spare > 0);
-    Ok(spare
-        .ok_or(format!("the limit of open files is {limit}: raise it above {needed}, or use fewer shards"))?)
-}
-
 /// Moves each new connection to the next shard.
 async fn accept(listener: impl TcpListener, clients_max: usize, own: Rc<Part>, parts: Sharded<Part>) {
-    // Each client has a clone.
-    let seats = Arc::new(());
-    for target in (0..own.shard.count()).cycle() {
-        let Ok((stream, _)) = listener.accept().await else {
-            // For example, the system has no free descriptor for a moment.
-            own.world.time().sleep(Duration::from_millis(100)).await;
-            continue;
-        };
-        if Arc::strong_count(&seats) > clients_max {
-            let _may_have_left = stream.write_all("-ERR max number of clients reached\r\n").await;
-            let _frees_the_descriptor = stream.close().await;
-            continue;
-        }
-        let Some((socket, _nothing_was_read)) = stream.detach().await else { continue };
-        let (all, seat) = (parts.clone(), Arc::clone(&seats));
+    let mut target = 0;
+    clients::accept(own.world.time(), listener, clients_max, async |stream, permit| {
+        let Some((socket, _nothing_was_read)) = stream.detach().await else { return };
+        let all = parts.clone();
         let start = async |part: Rc<Part>| {
-            drop(part.world.task().spawn("client", serve(socket, seat, part.clone(), all)));
+            drop(part.world.task().spawn("client", serve(socket, permit, part.clone(), all)));
         };
         let _fails_only_at_the_end = parts.invoke_on(target, start).await;
-    }
+        target = (target + 1) % own.shard.count();
+    })
+    .await;
 }
 
 async fn serve(
     socket: std::net::TcpStream,
-    _seat: Arc<()>,
+    permit: Permit,
     own: Rc<Part>,
     parts: Sharded<Part>,
 ) -> Result<(), Error> {
@@ -112,5 +91,6 @@ async fn serve(
         }
         parts.invoke_on(owner, async |part| part.store.execute(commands).await).await?
     };
-    connection::serve(own.world.network().stream_from(socket)?, own.shard.count(), execute).await
+    let router = Router { shard_count: own.shard.count(), execute };
+    connection::serve(own.world.network().stream_from(socket)?, permit, router).await
 }

@@ -79,11 +79,6 @@ impl Command {
     pub fn key(&self) -> &[u8] {
         &self.bytes[..self.key_len]
     }
-
-    /// The kind and the value.
-    pub fn action(&self) -> (u16, &[u8]) {
-        (self.kind, &self.bytes[self.key_len..])
-    }
 }
 
 impl<P: Providers> Store<P> {

@@ -1,171 +1,169 @@
-//! The clients of one node.
+//! The requests of one node's clients. durable-kv has the loop of a connection, and the protocol.
 
-use std::cell::RefCell;
-use std::io::Write;
-use std::pin::pin;
-use std::time::Duration;
+use std::fmt::Write;
 
-use bytes::{Buf, Bytes, BytesMut};
-use futures_util::future::{Either, join_all, select};
-use futures_util::{Stream, TryStreamExt};
-use samestep_durable_kv::Error;
-use samestep_durable_kv::connection::{receive, send};
-use samestep_durable_kv::resp::{self, NoRequest, Request, Session};
-use samestep_durable_kv::store::{GET, Reply, SET};
-use samestep_provider_traits::{Providers, TaskProvider, TcpListener, TcpStream, TimeProvider};
-use samestep_replica::{CallError, Replica, WatchError};
+use bytes::Bytes;
+use samestep_durable_kv::connection::{self, Service};
+use samestep_durable_kv::resp::{self, Reply};
+use samestep_durable_kv::{Error, clients};
+use samestep_provider_traits::{Providers, TaskProvider, TcpListener};
+use samestep_replica::{CallError, Metrics, Replica};
 
-use crate::machine::{ALL_KEYS, Keys, decode, encode, topic};
-use crate::{PEER_PORT_OFFSET, shift_port};
+use crate::machine::Keys;
+use crate::operation::{Action, batch, decode, encode};
+use crate::peer_address;
+use crate::subscriptions::{Kind, Subscriptions};
+
+/// The service of one client.
+struct Client<P: Providers> {
+    replica: Replica<Keys, P>,
+    subscriptions: Subscriptions,
+}
+
+enum Command {
+    /// An encoded operation on a key.
+    Operation(Vec<u8>),
+    Subscribe(Kind, Vec<Bytes>),
+    Unsubscribe(Kind, Vec<Bytes>),
+    Status,
+    AddMember(u64, String),
+    RemoveMember(u64),
+    Backup(String),
+}
 
 /// Serves each client of `listener` in a task of its own. It never returns.
-pub async fn accept<P: Providers>(world: &P, replica: &Replica<Keys, P>, listener: impl TcpListener) {
-    loop {
-        match listener.accept().await {
-            Ok((stream, _)) => drop(world.task().spawn("client", serve(replica.clone(), stream))),
-            Err(_) => world.time().sleep(Duration::from_millis(100)).await,
-        }
-    }
-}
-
-async fn serve<P: Providers>(replica: Replica<Keys, P>, stream: impl TcpStream) -> Result<(), Error> {
-    let (input, mut session, mut requests) = (RefCell::new(BytesMut::new()), Session::default(), Vec::new());
-    let mut reads = pin!(receive(&stream, &input));
-    loop {
-        let stop = take_requests(&mut input.borrow_mut(), &mut session, &mut requests);
-        match (&requests[..], stop) {
-            ([], NoRequest::Incomplete) if reads.try_next().await?.is_some() => {}
-            ([], NoRequest::Incomplete) => return Ok(()),
-            ([], NoRequest::Refused(error)) => return Ok(stream.write_all(error).await.0?),
-            ([], NoRequest::Quit) => return Ok(stream.write_all(resp::OK).await.0?),
-            _ => {}
-        }
-        // The writes of a pipeline run together, and so do its reads. A read waits for the writes before it.
-        let kind = |request: &Request| {
-            if let Request::Command(command) = request { Some(command.action().0 == GET) } else { None }
-        };
-        for run in requests.chunk_by(|first, second| kind(first).is_some() && kind(first) == kind(second)) {
-            if let [Request::Other(words)] = run
-                && let [name, key] = &words[..]
-                && (name.eq_ignore_ascii_case(b"SUBSCRIBE")
-                    || name.eq_ignore_ascii_case(b"PSUBSCRIBE") && key == "*")
-            {
-                return subscribe(&replica, &stream, &mut reads, words, session.is_resp3).await;
-            }
-            let replies =
-                join_all(run.iter().map(|request| execute(&replica, request, session.is_resp3))).await;
-            send(&stream, &mut replies.concat(), &mut reads).await?;
-        }
-        requests.clear();
-    }
-}
-
-/// Moves the first requests of `input` to `requests`. If it moves none, the result says why.
-fn take_requests(input: &mut BytesMut, session: &mut Session, requests: &mut Vec<Request>) -> NoRequest {
-    while requests.len() < PIPELINE_MAX {
-        let mut rest = &input[..];
-        match resp::parse(&mut rest, session) {
-            Ok(request) => requests.push(request),
-            Err(stop) => return stop,
-        }
-        input.advance(input.len() - rest.len());
-    }
-    NoRequest::Incomplete
-}
-
-async fn execute<P: Providers>(replica: &Replica<Keys, P>, request: &Request, is_resp3: bool) -> Vec<u8> {
-    let reply = match request {
-        Request::Answered(reply) => return reply.as_bytes().to_vec(),
-        Request::Echo(text) => Ok(Reply::Value(Some(text.clone()))),
-        Request::Command(command) => match command.action() {
-            (GET, _) => replica.read(|keys| Reply::Value(keys.0.get(command.key()).cloned())).await,
-            (kind, value) => replica.propose(encode(command.key(), (kind == SET).then_some(value))).await,
-        },
-        Request::Other(words) => {
-            Box::pin(administer(replica, &String::from_utf8_lossy(&words.join(&b' ')))).await
-        }
-    };
-    let mut output = Vec::new();
-    match reply {
-        Ok(reply) => resp::encode(&reply, is_resp3, &mut output),
-        Err(CallError::Refused { leader: Some(leader) }) => {
-            output =
-                format!("-MOVED 0 {}\r\n", shift_port(&leader, -PEER_PORT_OFFSET).unwrap_or(leader)).into();
-        }
-        Err(error @ CallError::Unknown) => output = format!("-UNKNOWN {error}\r\n").into(),
-        Err(error @ CallError::Invalid(_)) => output = format!("-ERR {error}\r\n").into(),
-        Err(error) => output = format!("-TRYAGAIN {error}\r\n").into(),
-    }
-    output
-}
-
-async fn administer<P: Providers>(replica: &Replica<Keys, P>, request: &str) -> Result<Reply, CallError> {
-    let usage = || CallError::Invalid(USAGE.into());
-    match request.to_ascii_lowercase().split_whitespace().collect::<Vec<_>>()[..] {
-        ["status"] => {
-            let metrics = replica.metrics();
-            let members: Vec<_> = metrics.members.iter().map(|member| member.id).collect();
-            let (id, leader, applied) = (metrics.id, metrics.leader.unwrap_or(0), metrics.applied_index);
-            Ok(Reply::Value(Some(
-                format!(
-                    "id={id} leader={leader} applied={applied} members={members:?} silent={:?}",
-                    metrics.silent
-                )
-                .into(),
-            )))
-        }
-        ["member", "add", id, address] => {
-            let address = shift_port(address, PEER_PORT_OFFSET).ok_or_else(usage)?;
-            replica.add_member(id.parse().map_err(|_| usage())?, &address).await.map(|()| Reply::Done)
-        }
-        ["member", "remove", id] => {
-            replica.remove_member(id.parse().map_err(|_| usage())?).await.map(|()| Reply::Done)
-        }
-        _ => Err(usage()),
-    }
-}
-
-/// Sends the changes of one key or of all keys, until the client sends anything or leaves.
-async fn subscribe<P: Providers>(
+pub async fn accept<P: Providers>(
+    world: &P,
     replica: &Replica<Keys, P>,
-    stream: &impl TcpStream,
-    reads: &mut (impl Stream<Item = Result<(), Error>> + Unpin),
-    words: &[Bytes],
-    is_resp3: bool,
-) -> Result<(), Error> {
-    let (is_all, marker) = (words[0].eq_ignore_ascii_case(b"PSUBSCRIBE"), if is_resp3 { '>' } else { '*' });
-    let frame = |words: &[Option<&[u8]>], count: usize| {
-        let mut output = Vec::new();
-        write!(output, "{marker}{}\r\n", words.len() + count).expect("a vector accepts all bytes");
-        for word in words {
-            resp::encode(&Reply::Value(word.map(Bytes::copy_from_slice)), is_resp3, &mut output);
-        }
-        output.extend(b":1\r\n".repeat(count));
-        output
-    };
-    let mut watch = match replica.watch(if is_all { ALL_KEYS.to_vec() } else { topic(&words[1]) }).await {
-        Ok(watch) => watch,
-        Err(error) => return Ok(stream.write_all(format!("-TRYAGAIN {error}\r\n")).await.0?),
-    };
-    let mut output = frame(&[Some(&words[0].to_ascii_lowercase()), Some(&words[1])], 1);
-    while send(stream, &mut output, reads).await.is_ok() {
-        let Either::Left((event, _)) = select(pin!(watch.next()), reads.try_next()).await else { break };
-        match event.as_ref().map(|change| decode(change)) {
-            Ok(Some((key, value))) if is_all => {
-                output = frame(&[Some(b"pmessage"), Some(b"*"), Some(key), value], 0);
+    listener: impl TcpListener,
+    clients_max: usize,
+) {
+    clients::accept(world.time(), listener, clients_max, async |stream, permit| {
+        let client = Client { replica: replica.clone(), subscriptions: Subscriptions::default() };
+        drop(world.task().spawn("client", connection::serve(stream, permit, client)));
+    })
+    .await;
+}
+
+impl<P: Providers> Service for Client<P> {
+    type Command = Command;
+
+    fn decode(words: &[&[u8]]) -> Result<Command, &'static str> {
+        let is_word = |at: usize, word: &str| words[at].eq_ignore_ascii_case(word.as_bytes());
+        let is = |name| is_word(0, name);
+        let number = |word| str::from_utf8(word).ok()?.parse::<u64>().ok().filter(|number| *number > 0);
+        let names = || words[1..].iter().map(|name| Bytes::copy_from_slice(name)).collect();
+        Ok(match *words {
+            [_, key] if is("GET") => Command::Operation(encode(key, Action::Get)),
+            [_, key] if is("DEL") => Command::Operation(encode(key, Action::Delete)),
+            [_, key, value] if is("SET") => Command::Operation(encode(key, Action::Set(value))),
+            [_, key, value, _, count] if is("SET") && (is_word(3, "EX") || is_word(3, "PX")) => {
+                let millis = number(count).and_then(|count| count.checked_mul(if is_word(3, "EX") { 1000 } else { 1 }));
+                let millis = millis.ok_or("ERR invalid expire time: use a whole number from 1")?;
+                Command::Operation(encode(key, Action::SetExpiring(value, millis)))
             }
-            Ok(Some((key, value))) => output = frame(&[Some(b"message"), Some(key), value], 0),
-            Ok(None) | Err(WatchError::NoLeader { .. }) => {}
-            Err(error) => {
-                let _may_have_left = stream.write_all(format!("-ERR {error}\r\n")).await;
-                break;
+            [_, _, ..] if is("SUBSCRIBE") => Command::Subscribe(Kind::Key, names()),
+            [_, _, ..] if is("PSUBSCRIBE") => Command::Subscribe(Kind::Pattern, names()),
+            [_, ..] if is("UNSUBSCRIBE") => Command::Unsubscribe(Kind::Key, names()),
+            [_, ..] if is("PUNSUBSCRIBE") => Command::Unsubscribe(Kind::Pattern, names()),
+            [_] if is("STATUS") => Command::Status,
+            [_, _, id, address] if is("MEMBER") && is_word(1, "ADD") => {
+                let address = str::from_utf8(address).ok().and_then(|address| peer_address(address).ok());
+                Command::AddMember(number(id).ok_or(USAGE)?, address.ok_or(USAGE)?)
+            }
+            [_, _, id] if is("MEMBER") && is_word(1, "REMOVE") => Command::RemoveMember(number(id).ok_or(USAGE)?),
+            // A client must not be able to name a directory, or a file of the operator.
+            [_, name] if is("BACKUP") => {
+                if !name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(byte)) {
+                    return Err("ERR a backup's name may have only letters, digits, - and _");
+                }
+                Command::Backup(format!("{}.backup", name.escape_ascii()))
+            }
+            _ => return Err(USAGE),
+        })
+    }
+
+    async fn execute(&mut self, commands: Vec<Command>) -> Result<Vec<Reply>, Error> {
+        let (mut replies, mut operations) = (Vec::with_capacity(commands.len()), Vec::new());
+        for command in commands {
+            if let Command::Operation(operation) = command {
+                operations.push(operation);
+            } else {
+                replies.extend(self.operate(&std::mem::take(&mut operations)).await);
+                // The box keeps the large future of these rare commands out of each client's task.
+                replies.push(Box::pin(self.administer(command)).await.unwrap_or_else(|error| refusal(&error)));
+            }
+        }
+        replies.extend(self.operate(&operations).await);
+        Ok(replies)
+    }
+
+    fn is_subscribed(&self) -> bool {
+        !self.subscriptions.is_empty()
+    }
+
+    async fn messages(&mut self) -> Result<Vec<Reply>, Reply> {
+        let advice = "ERR the subscription has ended, so subscribe and read the keys again";
+        self.subscriptions.messages().await.map_err(|error| Reply::Error(format!("{advice}: {error}").into()))
+    }
+}
+
+impl<P: Providers> Client<P> {
+    /// Runs a pipeline as one read, or as one command if it has a write.
+    async fn operate(&self, operations: &[Vec<u8>]) -> Vec<Reply> {
+        let read_keys = operations.iter().map(|operation| match decode(operation) {
+            Some((key, Action::Get)) => Some(key),
+            _ => None,
+        });
+        let replies = match read_keys.collect::<Option<Vec<_>>>() {
+            Some(keys) if keys.is_empty() => Ok(Vec::new()),
+            Some(keys) => self.replica.read(|state| keys.iter().map(|key| state.get(key)).collect()).await,
+            None => self.replica.propose(batch(operations)).await,
+        };
+        replies.unwrap_or_else(|error| vec![refusal(&error); operations.len()])
+    }
+
+    async fn administer(&mut self, command: Command) -> Result<Reply, CallError> {
+        let replica = &self.replica;
+        match command {
+            Command::Operation(_) => unreachable!("operations run in batches"),
+            Command::Subscribe(kind, names) => self.subscriptions.add(replica, kind, names).await,
+            Command::Unsubscribe(kind, names) => Ok(self.subscriptions.remove(kind, names)),
+            Command::Status => Ok(Reply::bulk(status(&replica.metrics()))),
+            Command::AddMember(id, address) => replica.add_member(id, &address).await.map(|()| resp::OK),
+            Command::RemoveMember(id) => replica.remove_member(id).await.map(|()| resp::OK),
+            Command::Backup(file) => {
+                replica.backup(&file).await.map(|index| Reply::bulk(format!("{file} has entry {index}")))
             }
         }
     }
-    Ok(watch.cancel().await?)
 }
 
-/// Maximum number of one client's requests that run together.
-const PIPELINE_MAX: usize = 32;
-const USAGE: &str = "use GET key, SET key value, DEL key, SUBSCRIBE key, PSUBSCRIBE *, STATUS, \
-    MEMBER ADD id host:port, or MEMBER REMOVE id";
+fn refusal(error: &CallError) -> Reply {
+    let code = match error {
+        CallError::Refused { .. } | CallError::Busy | CallError::Stopped => "TRYAGAIN",
+        CallError::Invalid(_) => "ERR",
+        _ => "UNKNOWN",
+    };
+    Reply::Error(format!("{code} {error}").into())
+}
+
+fn status(metrics: &Metrics) -> String {
+    let Metrics { id, applied_index, silent, term, progress, .. } = metrics;
+    let members: Vec<_> = metrics.members.iter().map(|member| member.id).collect();
+    let matched: Vec<_> = progress.iter().map(|member| member.matched_index).collect();
+    let in_doubt: Vec<_> = progress.iter().filter(|member| member.is_in_doubt).map(|member| member.id).collect();
+    let mut text = format!(
+        "id={id} leader={} applied={applied_index} members={members:?} silent={silent:?} term={term} \
+        matched={matched:?} in_doubt={in_doubt:?} disk_stalled={}",
+        metrics.leader.unwrap_or(0),
+        metrics.is_disk_stalled,
+    );
+    if let Some(index) = metrics.restored_index {
+        write!(text, " restored={index}").expect("a string accepts all text");
+    }
+    text
+}
+
+const USAGE: &str = "ERR unknown command or arguments: use GET key, SET key value [EX seconds | PX milliseconds], \
+    DEL key, SUBSCRIBE key, PSUBSCRIBE prefix*, STATUS, BACKUP name, MEMBER ADD id host:port, or MEMBER REMOVE id";

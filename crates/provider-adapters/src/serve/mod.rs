@@ -6,6 +6,7 @@ mod budget;
 mod connection;
 mod options;
 mod relay;
+mod simulated_runtime;
 mod socket;
 mod streams;
 mod tcp;
@@ -50,8 +51,12 @@ type BoxError = Box<dyn Error + Send + Sync>;
 /// blocks delays all connections and timeouts of its server, so pass such work to `tokio::task::spawn_blocking`.
 ///
 /// Handlers may use tokio's timers, sockets and `tokio::spawn`, as axum does for each WebSocket. If the caller is not
-/// within a tokio runtime, each server has one extra thread for that, outside of any simulation. The thread stays when
+/// within a tokio runtime, each server has one extra thread for that. The thread stays when
 /// this function returns, so a pool of connections that several shards share keeps working. A later server reuses it.
+///
+/// On the providers of samestep-sim, the server starts no thread, and a task of its node runs tokio's tasks. With sim's
+/// feature `intercept`, tokio's timers use the simulated clock, and fire up to a quarter late. tokio's sockets and
+/// `spawn_blocking` are never simulated.
 ///
 /// Code before this call has no such runtime. To open a pool or run a migration first, use `block_on` of a
 /// multi-threaded tokio runtime of your own, and keep that runtime for as long as the pool.
@@ -126,7 +131,7 @@ where
     R: 'static,
     B: Body<Error: Into<BoxError>> + 'static,
 {
-    let tokio = TokioContext::new(world.task().clone())?;
+    let tokio = TokioContext::new(world)?;
     let slots = Arc::new(Semaphore::new(options.connections_max.min(Semaphore::MAX_PERMITS)));
     let server = Rc::new(Server::new(options, world.time().clone(), tokio.clone(), service, convert));
     // Each connection holds a receiver until it has ended.

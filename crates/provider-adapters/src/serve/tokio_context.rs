@@ -8,11 +8,12 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Mutex;
 
-use samestep_provider_traits::TaskProvider;
+use samestep_provider_traits::{Providers, TaskProvider, simulator};
 use tokio::runtime::{Builder, Handle};
+use tokio::sync::Notify;
 
 use super::budget::Budget;
-use super::lock;
+use super::{lock, simulated_runtime};
 
 /// Spawns tasks on a provider, and polls them within the context of a tokio runtime.
 #[derive(Clone)]
@@ -26,6 +27,8 @@ struct Tokio {
     /// Stays empty while the caller's runtime serves all needs.
     own: OnceCell<Handle>,
     budget: Budget,
+    /// In a simulation, this gives the runtime a turn.
+    activity: Option<Rc<Notify>>,
 }
 
 /// The runtimes of servers that have ended, each with the process that has its thread.
@@ -35,10 +38,15 @@ struct Tokio {
 static SPARE_RUNTIMES: Mutex<Vec<(u32, Handle)>> = Mutex::new(Vec::new());
 
 impl<K: TaskProvider> TokioContext<K> {
-    pub(super) fn new(tasks: K) -> io::Result<Self> {
-        let own = OnceCell::new();
-        let handle = Handle::try_current().or_else(|_| own_runtime(&own).cloned())?;
-        Ok(Self { tasks, tokio: Rc::new(Tokio { handle, own, budget: Budget::new() }) })
+    pub(super) fn new(world: &impl Providers<Task = K>) -> io::Result<Self> {
+        let (own, activity) = (OnceCell::new(), simulator::current().map(|_| Rc::default()));
+        let handle = match (Handle::try_current(), &activity) {
+            (Ok(callers), _) => callers,
+            (_, Some(activity)) => simulated_runtime::start(world, Rc::clone(activity))?,
+            (_, None) => own_runtime(&own)?.clone(),
+        };
+        let tokio = Rc::new(Tokio { handle, own, budget: Budget::new(), activity });
+        Ok(Self { tasks: world.task().clone(), tokio })
     }
 
     /// Registers `socket` with the server's own runtime. The caller's may lack an I/O driver, and tokio would panic.
@@ -59,6 +67,7 @@ impl<K: TaskProvider> TokioContext<K> {
         async move {
             let mut future = pin!(future);
             poll_fn(|cx| {
+                tokio.activity.iter().for_each(|activity| activity.notify_one());
                 let _entered = tokio.handle.enter();
                 tokio.budget.poll(cx, |cx| future.as_mut().poll(cx))
             })

@@ -1,11 +1,13 @@
 //! The server on sim, and its executable on Linux.
 
+mod client;
+mod connections;
 mod executable;
 mod protocol;
 mod simulated;
 
-/// Encodes a request.
-fn request(words: &[&str]) -> Vec<u8> {
-    let words_encoded = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len()));
-    std::iter::once(format!("*{}\r\n", words.len())).chain(words_encoded).collect::<String>().into()
+/// The server that the module `connections` tests.
+#[cfg(target_os = "linux")]
+fn lone_server(dir: &std::path::Path) -> std::process::Command {
+    executable::command(dir, "2")
 }

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{select, try_join_all};
+use samestep_durable_kv::clients::Permit;
+use samestep_durable_kv::router::Router;
 use samestep_durable_kv::store::{Command, DELETE, GET, Reply, SET, Store};
 use samestep_durable_kv::{Error, connection};
 use samestep_provider_traits::{
@@ -18,7 +20,7 @@ use samestep_sim::{
     Chaos, Check, SimContext, SimProviders, SimTcpStream, SimWorld, StorageConfiguration, Test,
 };
 
-use crate::request;
+use crate::client::request;
 
 type History = KvHistory<String, String>;
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
@@ -46,7 +48,7 @@ async fn server(context: SimContext) -> Outcome {
         loop {
             let ((stream, _), stores) = (listener.accept().await?, Rc::clone(&stores));
             let execute = async move |shard: usize, commands| stores[shard].execute(commands).await;
-            drop(context.task().spawn("client", connection::serve(stream, 2, execute)));
+            drop(context.task().spawn("client", connection::serve(stream, Permit::default(), Router { shard_count: 2, execute })));
         }
     };
     let maintain = async { try_join_all(stores.iter().map(Store::maintain)).await.map(drop).map_err(plain) };

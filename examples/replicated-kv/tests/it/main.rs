@@ -1,10 +1,13 @@
 //! The server on sim, and its executable on Linux.
 
+#[path = "../../../durable-kv/tests/it/client.rs"]
+mod client;
+mod cluster;
+#[path = "../../../durable-kv/tests/it/connections.rs"]
+mod connections;
 mod executable;
+mod requests;
 mod simulated;
 
-/// Encodes a request.
-fn request(words: &[&str]) -> Vec<u8> {
-    let words_encoded = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len()));
-    std::iter::once(format!("*{}\r\n", words.len())).chain(words_encoded).collect::<String>().into()
-}
+#[cfg(target_os = "linux")]
+use cluster::lone_server;

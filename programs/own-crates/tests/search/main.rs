@@ -2,6 +2,7 @@
 
 mod emission;
 mod lmdb_log;
+mod serve;
 mod store;
 mod uring;
 mod wal;

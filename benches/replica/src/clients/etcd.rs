@@ -10,7 +10,8 @@ use h2::client::SendRequest;
 use h2::{RecvStream, SendStream};
 use tokio::net::TcpStream;
 
-use crate::{Client, Result};
+use super::{Client, VALUE};
+use crate::Result;
 
 pub(crate) struct Etcd(SendRequest<Bytes>);
 
@@ -57,27 +58,22 @@ impl Messages {
     }
 }
 
-impl Client for Etcd {
-    fn node(_: &Path, dir: &Path, id: u16) -> Result<Command> {
-        let url = |base: u16, id: u16| format!("http://127.0.0.1:{}", base + id);
-        let mut command = Command::new("etcd");
-        command.args(["--name", &id.to_string(), "--data-dir"]).arg(dir.join(id.to_string()));
-        command.args(["--listen-client-urls", &url(PORT, id), "--advertise-client-urls", &url(PORT, id)]);
-        command.args([
-            "--listen-peer-urls",
-            &url(PORT + 5, id),
-            "--initial-advertise-peer-urls",
-            &url(PORT + 5, id),
-        ]);
-        command.args([
-            "--initial-cluster",
-            &[1, 2, 3].map(|id| format!("{id}={}", url(PORT + 5, id))).join(","),
-        ]);
-        Ok(command)
-    }
+/// The command that runs node `id`, from 1 to 3.
+pub(crate) fn command(dir: &Path, base_port: u16, id: u16) -> Command {
+    let url = |id: u16| format!("http://127.0.0.1:{}", base_port + id);
+    let (for_clients, for_peers) = (url(id), url(id + 5));
+    let mut command = Command::new("etcd");
+    command.args(["--name", &id.to_string(), "--data-dir"]).arg(dir.join(id.to_string()));
+    command.args(["--listen-client-urls", &for_clients, "--advertise-client-urls", &for_clients]);
+    command.args(["--listen-peer-urls", &for_peers, "--initial-advertise-peer-urls", &for_peers]);
+    command.args(["--initial-cluster", &[1, 2, 3].map(|id| format!("{id}={}", url(id + 5))).join(",")]);
+    command.stderr(std::process::Stdio::null());
+    command
+}
 
-    async fn connect(id: u16) -> Result<Self> {
-        let stream = TcpStream::connect(("127.0.0.1", PORT + id)).await?;
+impl Client for Etcd {
+    async fn connect(port: u16) -> Result<Self> {
+        let stream = TcpStream::connect(("127.0.0.1", port)).await?;
         stream.set_nodelay(true)?;
         let mut builder = h2::client::Builder::new();
         let (sender, connection) = builder
@@ -86,27 +82,33 @@ impl Client for Etcd {
             .handshake(stream)
             .await?;
         tokio::spawn(connection);
-        let mut client = Self(sender);
+        Ok(Self(sender))
+    }
+
+    async fn leads(&mut self) -> Result<bool> {
         // The header has the node's own id in field 2, and the status has the leader's in field 4.
-        let status = client.call("Maintenance/Status", &[]).await?;
+        let status = self.call("Maintenance/Status", &[]).await?;
         let field =
             |message, wanted| fields(message).find(|(number, _)| *number == wanted).map(|(_, bytes)| bytes);
         let own = field(&status, 1).and_then(|header| field(header, 2));
-        if own.is_some() && own == field(&status, 4) {
-            Ok(client)
-        } else {
-            Err("the node does not lead".into())
+        Ok(own.is_some() && own == field(&status, 4))
+    }
+
+    async fn set(&mut self, keys: &[String]) -> Result<()> {
+        for key in keys {
+            self.call("KV/Put", &[field(1, key.as_bytes()), field(2, &VALUE)].concat()).await?;
         }
+        Ok(())
     }
 
-    async fn put(&mut self, key: &str, value: &[u8]) -> Result<()> {
-        self.call("KV/Put", &[field(1, key.as_bytes()), field(2, value)].concat()).await.map(drop)
-    }
-
-    async fn get(&mut self, key: &str, value: &[u8]) -> Result<()> {
-        let reply = self.call("KV/Range", &field(1, key.as_bytes())).await?;
-        let is_right = fields(&reply).any(|(number, pair)| number == 2 && pair.ends_with(value));
-        if is_right { Ok(()) } else { Err("a read has a wrong value".into()) }
+    async fn get(&mut self, keys: &[String]) -> Result<()> {
+        for key in keys {
+            let reply = self.call("KV/Range", &field(1, key.as_bytes())).await?;
+            if !fields(&reply).any(|(number, pair)| number == 2 && pair.ends_with(&VALUE)) {
+                return Err("a read has a wrong value".into());
+            }
+        }
+        Ok(())
     }
 
     async fn watch(mut self, events: Arc<AtomicUsize>) -> Result<()> {
@@ -140,5 +142,3 @@ fn fields(mut rest: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
         Some((tag >> 3, if tag & 7 == 2 { rest.split_off(..len)? } else { varint }))
     })
 }
-
-const PORT: u16 = 23_790;

@@ -1,22 +1,28 @@
 //! The nodes on sim. The ready workload checks that reads and writes are linearizable, and that a watch gets each write.
-//! Meanwhile, an operator replaces a member, and the nodes check the invariants of Raft.
+//! Other clients check [`prefixes`] and [`expiries`]. Meanwhile, an operator replaces a member, and the nodes check the
+//! invariants of Raft. Each client calls any node, so followers forward most writes.
+
+mod connection;
+mod expiries;
+mod prefixes;
 
 use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use samestep_provider_traits::{NetworkProvider, RandomProvider, TcpStream, TimeProvider};
+use samestep_provider_traits::{NetworkProvider, RandomProvider, TimeProvider};
 use samestep_replica::sans_io::Invariants;
 use samestep_replica::{Error, Options, Replica, Watch, WatchError};
-use samestep_replicated_kv::machine::{ALL_KEYS, decode};
+use samestep_replicated_kv::machine::ALL_KEYS;
+use samestep_replicated_kv::operation::{Action, decode};
 use samestep_replicated_kv::server;
 use samestep_sim::{
-    Chaos, Check, FaultFamily, SimContext, SimProviders, SimTcpStream, Test, assert_sometimes,
+    Chaos, Check, FaultFamily, SimContext, SimProviders, Test, assert_sometimes,
 };
 use samestep_workloads::oracle::{Answer, RegisterOperation, RegisterOutcome, Registers};
 use samestep_workloads::{AsyncClient, Fallible, Watcher, Workload};
 
-use crate::request;
+use self::connection::{Connection, insist};
 
 #[test]
 fn the_store_survives_a_datacenter() {
@@ -35,21 +41,33 @@ fn search(chaos: Chaos) {
     println!("{}", report.text());
     assert!(report.is_ok());
     let assertions = report.assertions();
-    assert!(assertions.len() == 5 && assertions.values().all(|stats| stats.successes > 0), "{assertions:?}");
+    assert!(assertions.len() == 10 && assertions.values().all(|stats| stats.successes > 0), "{assertions:?}");
 }
 
 fn define(test: &mut Test, chaos: Chaos) {
-    let invariants = Invariants::default();
-    let shared = invariants.clone();
-    test.node("kv", 4, move |node| server(node, shared.clone())).restarts(Duration::from_millis(500));
+    let invariants = add_servers(test);
     Workload::new(Registers::new()).watchers::<Changes>(1).on_servers_async::<Connection>(test, "kv");
     test.client("operator", operator);
+    test.client("expirer", expiries::client);
+    prefixes::add(test);
     test.at_end("the search reaches each feature", move |_| {
         assert_sometimes!(invariants.leaders() > 2, "the leader changes twice");
         assert_sometimes!(invariants.installed() > 1, "a founder gets a snapshot");
         true
     });
     test.chaos(chaos);
+}
+
+fn add_servers(test: &mut Test) -> Invariants {
+    let invariants = Invariants::default();
+    let shared = invariants.clone();
+    test.node("kv", 4, move |node| server(node, shared.clone())).restarts(Duration::from_millis(500));
+    invariants
+}
+
+/// Whether a client should begin more work.
+fn is_working(node: &SimContext) -> bool {
+    node.chaos_time().is_some_and(|end| node.time().now() < end)
 }
 
 /// Three founders, and a node that waits for the operator. A short log makes snapshots frequent.
@@ -59,7 +77,7 @@ async fn server(node: SimContext, invariants: Invariants) -> Fallible {
     let options = Options::new(id, "0.0.0.0:16379", SECRET).founders(founders).snapshot_bytes(2000);
     let replica = Replica::open_checked(world.clone(), options, invariants).await?;
     let listener = node.network().bind_to("0.0.0.0:6379").await?;
-    match select(pin!(server::accept(&world, &replica, listener)), pin!(replica.stopped())).await {
+    match select(pin!(server::accept(&world, &replica, listener, 1000)), pin!(replica.stopped())).await {
         // The workload needs an answer of each server, which may be a refusal.
         Either::Right((Error::Removed { .. }, accept)) => {
             assert_sometimes!(true, "a node learns of its removal");
@@ -70,22 +88,12 @@ async fn server(node: SimContext, invariants: Invariants) -> Fallible {
     }
 }
 
-/// Adds the fourth node and removes a founder, in either order.
+/// Adds the fourth node and removes a founder.
 async fn operator(node: SimContext) -> Fallible {
     let founder = node.random().random_range(1..4_u64).to_string();
-    let mut changes = [vec!["MEMBER", "ADD", "4", "kv-3:6379"], vec!["MEMBER", "REMOVE", &founder]];
-    node.random().shuffle(&mut changes);
-    for change in changes {
+    for change in [&["MEMBER", "ADD", "4", "kv-3:6379"][..], &["MEMBER", "REMOVE", &founder]] {
         node.sleep(node.random().random_range(Duration::ZERO..Duration::from_secs(FAULT_SECS / 2))).await;
-        for number in (0..4).cycle() {
-            let call =
-                async { Connection::open(&node, &format!("kv-{number}")).await?.exchange(&change).await };
-            if matches!(node.time().timeout(Duration::from_secs(2), call).await, Ok(Ok(reply)) if reply == "+OK")
-            {
-                break;
-            }
-            node.sleep(Duration::from_millis(50)).await;
-        }
+        insist(&node, change).await;
         assert_sometimes!(
             node.time().now().as_secs() < FAULT_SECS,
             "the membership changes while faults act"
@@ -94,29 +102,9 @@ async fn operator(node: SimContext) -> Fallible {
     Ok(())
 }
 
-struct Connection(SimTcpStream);
-
-impl Connection {
-    /// Returns the last line of the reply.
-    async fn exchange(&self, words: &[&str]) -> Fallible<String> {
-        self.0.write_all(request(words)).await.0?;
-        let mut reply = String::new();
-        while !reply.ends_with('\n')
-            || reply.starts_with('$') && reply != "$-1\r\n" && reply.lines().count() < 2
-        {
-            let (count, bytes) = self.0.read(Vec::with_capacity(256)).await;
-            if count? == 0 {
-                return Err("the server has closed the connection".into());
-            }
-            reply.push_str(&String::from_utf8(bytes)?);
-        }
-        Ok(reply.lines().last().unwrap_or_default().to_owned())
-    }
-}
-
 impl AsyncClient<Registers> for Connection {
     async fn open(node: &SimContext, name: &str) -> Fallible<Self> {
-        Ok(Self(node.network().connect_to(&format!("{name}:6379")).await?))
+        Self::to(node, name).await
     }
 
     async fn call(
@@ -133,7 +121,7 @@ impl AsyncClient<Registers> for Connection {
         Ok(match reply.split(' ').next().unwrap_or_default() {
             "+OK" => Answer::Done(RegisterOutcome::Done),
             "$-1" => Answer::Done(RegisterOutcome::Value(None)),
-            "-MOVED" | "-TRYAGAIN" => Answer::Refused,
+            "-TRYAGAIN" => Answer::Refused,
             "-UNKNOWN" => Answer::Unknown,
             value => Answer::Done(RegisterOutcome::Value(Some(value.parse()?))),
         })
@@ -154,9 +142,11 @@ impl Watcher for Changes {
                 Err(WatchError::NoLeader { .. }) => continue,
                 change => change?,
             };
-            assert_sometimes!(true, "the watch gets a write");
-            let Some((_, Some(value))) = decode(&change) else { return Err("the event sets no key".into()) };
-            return Ok(str::from_utf8(value)?.parse()?);
+            // The keys of the workload are numbers.
+            if let Some(([b'0'..=b'9', ..], Action::Set(value))) = decode(&change) {
+                assert_sometimes!(true, "the watch gets a write");
+                return Ok(str::from_utf8(value)?.parse()?);
+            }
         }
     }
 }
