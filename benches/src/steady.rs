@@ -158,5 +158,4 @@ fn print(row: &Row, [peer, baseline, threads, tasks]: &[Vec<Sample>; 4]) {
     table::row(cells);
 }
 
-const ROWS: &str =
-    "256x1,256x64,100x200,4096x64,65536x1,1048576x1,4096x16+follower,256x64+threads,4096x1+growing,1048576x1+growing";
+const ROWS: &str = "256x1,256x64,100x200,4096x64,65536x1,1048576x1,4096x16+follower,256x64+threads,4096x1+growing,1048576x1+growing";

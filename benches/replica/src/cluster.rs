@@ -43,7 +43,9 @@ impl Cluster {
         for id in 1..=3 {
             cluster.nodes.push(Process::spawn(match &cluster.system {
                 System::Nodes(kind, build) => cluster.node_command(*kind, build, id),
-                System::ReplicatedKv(build) => resp::command(&build.join("replicated-kv"), dir, base_port, id)?,
+                System::ReplicatedKv(build) => {
+                    resp::command(&build.join("replicated-kv"), dir, base_port, id)?
+                }
                 System::Etcd => etcd::command(dir, base_port, id),
             })?);
         }
@@ -71,7 +73,9 @@ impl Cluster {
         let caller = (leader + usize::from(row.call == Call::Forward)) % 3;
         let mut timing = match self.system {
             System::Etcd => clients::run::<Etcd>(port, row, millis)?,
-            System::ReplicatedKv(_) | System::Nodes(Kind::FloorServer, _) => clients::run::<Resp>(port, row, millis)?,
+            System::ReplicatedKv(_) | System::Nodes(Kind::FloorServer, _) => {
+                clients::run::<Resp>(port, row, millis)?
+            }
             System::Nodes(..) => self.nodes[caller].ask(&Order::Run(row.to_string(), millis))?,
         };
         if let Some(watchers) = &mut watchers {

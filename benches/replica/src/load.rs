@@ -35,7 +35,9 @@ impl Timing {
     pub(crate) fn of(callers: Vec<Laps>, requests_per_lap: usize, time: Duration) -> Self {
         let mut millis: Vec<_> = callers.into_iter().flat_map(|laps| laps.millis).collect();
         let laps = millis.len();
-        let mut at = |percent: usize| f64::from(*millis.select_nth_unstable_by(laps * percent / 100, f32::total_cmp).1);
+        let mut at = |percent: usize| {
+            f64::from(*millis.select_nth_unstable_by(laps * percent / 100, f32::total_cmp).1)
+        };
         let (requests, seconds) = (laps * requests_per_lap, time.as_secs_f64());
         Self { requests, seconds, median_millis: at(50), p99_millis: at(99) }
     }

@@ -72,16 +72,23 @@ fn run(arguments: Arguments) -> Result<()> {
                 let base_port = FIRST_PORT + 10 * clusters.len() as u16;
                 clusters.push(Cluster::start(system.clone(), &arguments.dir, base_port, arguments.millis)?);
             }
-            let cluster = clusters.iter_mut().find(|cluster| cluster.system == *system).expect("it has started");
+            let cluster =
+                clusters.iter_mut().find(|cluster| cluster.system == *system).expect("it has started");
             let (timing, cpu_seconds) = cluster.measure(*row, arguments.millis)?;
             let requests = timing.requests as f64;
-            Result::Ok([requests / timing.seconds, cpu_seconds * 1e6 / requests, timing.median_millis, timing.p99_millis])
+            Result::Ok([
+                requests / timing.seconds,
+                cpu_seconds * 1e6 / requests,
+                timing.median_millis,
+                timing.p99_millis,
+            ])
         })?;
         let of = |subject: usize, figure: usize| samples[subject].iter().map(move |sample| sample[figure]);
         for (subject, (name, ..)) in subjects.iter().enumerate() {
             let [rate, cpu, p50, p99] = [0, 1, 2, 3].map(|figure| median(of(subject, figure)));
             let ratio = median_ratio(of(0, 0), of(subject, 0)).filter(|_| subject > 0);
-            let names = [(subject == 0).then(|| format!("`{row}`")), Some((*name).to_owned()), rate.map(count)];
+            let names =
+                [(subject == 0).then(|| format!("`{row}`")), Some((*name).to_owned()), rate.map(count)];
             let figures = [ratio, cpu, p50, p99].map(|figure| figure.map(digits));
             table::row(names.into_iter().chain(figures).map(Option::unwrap_or_default));
         }
@@ -101,7 +108,8 @@ fn subjects(row: Row, build: &Path, baseline: Option<&Path>) -> Vec<(&'static st
         Call::Handle => vec![("replica", nodes(Kind::ReplicaOnTokio), row), direct],
         Call::Forward | Call::Follow => vec![ours, direct],
         Call::Watch => {
-            let baseline = baseline.map(|build| ("baseline", System::Nodes(Kind::Replica, build.into()), row));
+            let baseline =
+                baseline.map(|build| ("baseline", System::Nodes(Kind::Replica, build.into()), row));
             [ours].into_iter().chain(baseline).collect()
         }
         Call::Set | Call::Get | Call::Subscribe => {
@@ -111,7 +119,11 @@ fn subjects(row: Row, build: &Path, baseline: Option<&Path>) -> Vec<(&'static st
                 baseline.map(|build| ("baseline", System::ReplicatedKv(build.into()), row))
             };
             let floor = (row.call != Call::Subscribe).then(|| ("floor", nodes(Kind::FloorServer), row));
-            [("replicated-kv", System::ReplicatedKv(build.into()), row)].into_iter().chain(peer).chain(floor).collect()
+            [("replicated-kv", System::ReplicatedKv(build.into()), row)]
+                .into_iter()
+                .chain(peer)
+                .chain(floor)
+                .collect()
         }
     }
 }

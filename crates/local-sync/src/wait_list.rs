@@ -114,7 +114,9 @@ impl WaitList {
             std::iter::once(first).chain(std::iter::from_fn(|| slots.take_armed())).collect();
         drop(slots);
         all.sort_unstable_by_key(|(index, _)| *index);
-        all.into_iter().for_each(|(_, waker)| wake(waker));
+        for (_, waker) in all {
+            wake(waker);
+        }
     }
 
     /// Waits until `check` returns `Some`, and returns the value. Calls `check` immediately, and again after each

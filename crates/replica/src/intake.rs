@@ -42,8 +42,10 @@ pub(crate) struct Group<R> {
 /// The callers of one group.
 pub(crate) struct Callers<R> {
     pub(crate) load: Load,
-    table: Arc<Mutex<Table<R>>>,
+    table: SharedTable<R>,
 }
+
+type SharedTable<R> = Arc<Mutex<Table<R>>>;
 
 struct Table<R> {
     outcome: Option<Result<Vec<Option<R>>, CallError>>,
@@ -125,7 +127,7 @@ impl<R> Intake<R> {
         lock(&self.state).is_closed = true;
     }
 
-    fn push(&self, command: &[u8]) -> Result<(Arc<Mutex<Table<R>>>, usize), CallError> {
+    fn push(&self, command: &[u8]) -> Result<(SharedTable<R>, usize), CallError> {
         if command.len() > COMMAND_BYTES_MAX {
             let problem = format!("the command has {} bytes, but may have at most 4 MiB", command.len());
             return Err(CallError::Invalid(problem));

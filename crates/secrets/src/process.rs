@@ -1,7 +1,5 @@
 //! The one mask of this process. It needs no set-up, so no entry point can forget it.
 
-#![expect(clippy::disallowed_methods, reason = "the secrets are in the environment")]
-
 use std::env;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

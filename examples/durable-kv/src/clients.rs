@@ -50,7 +50,8 @@ pub fn clients_max(reserve: impl FnOnce(usize) -> usize) -> Result<usize, Error>
     let limit = usize::try_from(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))?;
     let reserved = reserve(limit);
     let spare = limit.checked_sub(reserved).filter(|spare| *spare > 0);
-    Ok(spare.ok_or(format!("the limit of open files is {limit}: raise it above {reserved} with ulimit -n"))?)
+    Ok(spare
+        .ok_or(format!("the limit of open files is {limit}: raise it above {reserved} with ulimit -n"))?)
 }
 
 impl Permit {

@@ -77,7 +77,9 @@ pub async fn serve<S: Service>(stream: impl TcpStream, permit: Permit, mut servi
                 Either::Right((Ok(Some(())), _)) => continue,
                 Either::Right((end, _)) => return end.map(drop),
             };
-            sender.send(messages.into_iter().map(|message| (session.adapt(message), session.is_resp3))).await?;
+            sender
+                .send(messages.into_iter().map(|message| (session.adapt(message), session.is_resp3)))
+                .await?;
         } else {
             let mut replies = service.execute(std::mem::take(&mut batch.commands)).await?.into_iter();
             let fill = |(reply, is_resp3): (Option<Reply>, bool)| {

@@ -239,8 +239,9 @@ const DIGITS_MAX: usize = 9;
 const COPIED_BYTES_MAX: usize = 32 << 10;
 
 const TOO_LARGE: NoRequest = NoRequest::Refused("ERR a request may have at most 1 MiB and 64 words");
-const MALFORMED: NoRequest =
-    NoRequest::Refused("ERR a request must be a RESP array of bulk strings, or a line of words without quotes");
+const MALFORMED: NoRequest = NoRequest::Refused(
+    "ERR a request must be a RESP array of bulk strings, or a line of words without quotes",
+);
 /// The reply to a request that has succeeded.
 pub const OK: Reply = Reply::Encoded("+OK\r\n");
 const NO_TRANSACTIONS: &str = "ERR this server has no transactions: use a pipeline without MULTI";

@@ -38,7 +38,8 @@ impl<F: AsyncFn(usize, Vec<Command>) -> Result<Vec<Reply>, Error>> Service for R
             batches[crc32fast::hash(command.key()) as usize % self.shard_count].extend([(position, command)]);
         }
         let wanted = batches.into_iter().enumerate().filter(|(_, (positions, _))| !positions.is_empty());
-        let calls = wanted.map(async |(shard, (positions, batch))| (positions, (self.execute)(shard, batch).await));
+        let calls =
+            wanted.map(async |(shard, (positions, batch))| (positions, (self.execute)(shard, batch).await));
         for (positions, outcome) in join_all(calls).await {
             for (position, reply) in positions.into_iter().zip(outcome?) {
                 replies[position] = match reply {

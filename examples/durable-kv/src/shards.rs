@@ -9,9 +9,7 @@ use samestep_durable_kv::clients::{self, Permit};
 use samestep_durable_kv::router::Router;
 use samestep_durable_kv::store::Store;
 use samestep_durable_kv::{Error, connection};
-use samestep_provider_traits::{
-    NetworkProvider, Providers, TaskProvider, TcpListener, TcpStream,
-};
+use samestep_provider_traits::{NetworkProvider, Providers, TaskProvider, TcpListener, TcpStream};
 use samestep_uring_rt::{CallError, DriverChoice, Runtime, Shard, Sharded, UringProviders, run_shards};
 
 /// Serves GET, SET, DEL and PING to Redis clients. Each confirmed write is durable, so any signal may end the server.

@@ -10,6 +10,11 @@ mod subscriptions;
 
 /// A node's address for its peers. The port is 10,000 higher than that for its clients, as in a Redis cluster.
 pub fn peer_address(for_clients: &str) -> Result<String, String> {
-    let shift = |(host, port): (&str, &str)| Some(format!("{host}:{}", port.parse::<u16>().ok()?.checked_add(10_000)?));
-    for_clients.rsplit_once(':').and_then(shift).ok_or(format!("{for_clients} is no host with a port below 55536"))
+    let shift = |(host, port): (&str, &str)| {
+        Some(format!("{host}:{}", port.parse::<u16>().ok()?.checked_add(10_000)?))
+    };
+    for_clients
+        .rsplit_once(':')
+        .and_then(shift)
+        .ok_or(format!("{for_clients} is no host with a port below 55536"))
 }

@@ -36,7 +36,9 @@ impl Keys {
     }
 
     fn execute(&mut self, operation: &[u8], events: &mut Events) -> Reply {
-        let Some((key, action)) = decode(operation) else { return Reply::Error("ERR invalid command".into()) };
+        let Some((key, action)) = decode(operation) else {
+            return Reply::Error("ERR invalid command".into());
+        };
         match action {
             Action::Get => return self.get(key),
             Action::Delete => return Reply::Integer(self.delete(key, events).into()),
@@ -53,7 +55,8 @@ impl Keys {
     }
 
     fn set(&mut self, key: &[u8], value: &[u8], deadline: Option<u64>) {
-        let (key, entry) = (Bytes::copy_from_slice(key), Entry { value: Bytes::copy_from_slice(value), deadline });
+        let (key, entry) =
+            (Bytes::copy_from_slice(key), Entry { value: Bytes::copy_from_slice(value), deadline });
         if let Some(Entry { deadline: Some(old), .. }) = self.map.insert_cow(key.clone(), entry) {
             self.deadlines.remove(&(old, key.clone()));
         }
@@ -102,7 +105,10 @@ impl Machine for Keys {
             Some(entries)
         };
         Box::new(std::iter::from_fn(step).flatten().map(|(key, Entry { value, deadline })| {
-            encode(&key, deadline.map_or(Action::Set(&value), |deadline| Action::SetExpiring(&value, deadline)))
+            encode(
+                &key,
+                deadline.map_or(Action::Set(&value), |deadline| Action::SetExpiring(&value, deadline)),
+            )
         }))
     }
 

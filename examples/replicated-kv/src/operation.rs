@@ -32,7 +32,9 @@ pub fn decode(operation: &[u8]) -> Option<(&[u8], Action<'_>)> {
     let action = match kind {
         0 => Action::Delete,
         1 => Action::Set(rest),
-        2 => rest.split_first_chunk().map(|(millis, value)| Action::SetExpiring(value, u64::from_le_bytes(*millis)))?,
+        2 => rest
+            .split_first_chunk()
+            .map(|(millis, value)| Action::SetExpiring(value, u64::from_le_bytes(*millis)))?,
         3 => Action::Get,
         _ => return None,
     };
@@ -41,7 +43,8 @@ pub fn decode(operation: &[u8]) -> Option<(&[u8], Action<'_>)> {
 
 /// Joins operations into one command.
 pub fn batch(operations: &[Vec<u8>]) -> Vec<u8> {
-    let mut command = Vec::with_capacity(1 + operations.iter().map(|operation| 4 + operation.len()).sum::<usize>());
+    let mut command =
+        Vec::with_capacity(1 + operations.iter().map(|operation| 4 + operation.len()).sum::<usize>());
     command.push(BATCH);
     for operation in operations {
         command.extend(len_of(operation));

@@ -58,7 +58,8 @@ impl<P: Providers> Service for Client<P> {
             [_, key] if is("DEL") => Command::Operation(encode(key, Action::Delete)),
             [_, key, value] if is("SET") => Command::Operation(encode(key, Action::Set(value))),
             [_, key, value, _, count] if is("SET") && (is_word(3, "EX") || is_word(3, "PX")) => {
-                let millis = number(count).and_then(|count| count.checked_mul(if is_word(3, "EX") { 1000 } else { 1 }));
+                let millis = number(count)
+                    .and_then(|count| count.checked_mul(if is_word(3, "EX") { 1000 } else { 1 }));
                 let millis = millis.ok_or("ERR invalid expire time: use a whole number from 1")?;
                 Command::Operation(encode(key, Action::SetExpiring(value, millis)))
             }
@@ -71,7 +72,9 @@ impl<P: Providers> Service for Client<P> {
                 let address = str::from_utf8(address).ok().and_then(|address| peer_address(address).ok());
                 Command::AddMember(number(id).ok_or(USAGE)?, address.ok_or(USAGE)?)
             }
-            [_, _, id] if is("MEMBER") && is_word(1, "REMOVE") => Command::RemoveMember(number(id).ok_or(USAGE)?),
+            [_, _, id] if is("MEMBER") && is_word(1, "REMOVE") => {
+                Command::RemoveMember(number(id).ok_or(USAGE)?)
+            }
             // A client must not be able to name a directory, or a file of the operator.
             [_, name] if is("BACKUP") => {
                 if !name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(byte)) {
@@ -91,7 +94,8 @@ impl<P: Providers> Service for Client<P> {
             } else {
                 replies.extend(self.operate(&std::mem::take(&mut operations)).await);
                 // The box keeps the large future of these rare commands out of each client's task.
-                replies.push(Box::pin(self.administer(command)).await.unwrap_or_else(|error| refusal(&error)));
+                replies
+                    .push(Box::pin(self.administer(command)).await.unwrap_or_else(|error| refusal(&error)));
             }
         }
         replies.extend(self.operate(&operations).await);
@@ -152,7 +156,8 @@ fn status(metrics: &Metrics) -> String {
     let Metrics { id, applied_index, silent, term, progress, .. } = metrics;
     let members: Vec<_> = metrics.members.iter().map(|member| member.id).collect();
     let matched: Vec<_> = progress.iter().map(|member| member.matched_index).collect();
-    let in_doubt: Vec<_> = progress.iter().filter(|member| member.is_in_doubt).map(|member| member.id).collect();
+    let in_doubt: Vec<_> =
+        progress.iter().filter(|member| member.is_in_doubt).map(|member| member.id).collect();
     let mut text = format!(
         "id={id} leader={} applied={applied_index} members={members:?} silent={silent:?} term={term} \
         matched={matched:?} in_doubt={in_doubt:?} disk_stalled={}",

@@ -50,7 +50,8 @@ impl Subscriptions {
         names: Vec<Bytes>,
     ) -> Result<Reply, CallError> {
         if self.0.len() + names.len() > SUBSCRIPTIONS_MAX {
-            let problem = format!("a connection may have {SUBSCRIPTIONS_MAX} subscriptions: use PSUBSCRIBE prefix*");
+            let problem =
+                format!("a connection may have {SUBSCRIPTIONS_MAX} subscriptions: use PSUBSCRIBE prefix*");
             return Err(CallError::Invalid(problem));
         }
         if names.iter().any(|name| name.len() > NAME_BYTES_MAX) {
@@ -148,7 +149,8 @@ fn message(kind: Kind, name: &Bytes, event: Arc<Event>) -> Reply {
     let change = Bytes::from_owner(Payload(event));
     let (key, action) = decode(&change).expect("each event is an operation");
     let key = Reply::Bulk(change.slice_ref(key));
-    let value = if let Action::Set(value) = action { Reply::Bulk(change.slice_ref(value)) } else { Reply::Nil };
+    let value =
+        if let Action::Set(value) = action { Reply::Bulk(change.slice_ref(value)) } else { Reply::Nil };
     Reply::Push(match kind {
         Kind::Key => vec![Reply::bulk("message"), key, value],
         Kind::Pattern => vec![Reply::bulk("pmessage"), Reply::Bulk(name.clone()), key, value],
@@ -156,8 +158,11 @@ fn message(kind: Kind, name: &Bytes, event: Arc<Event>) -> Reply {
 }
 
 fn prefix_of(pattern: &[u8]) -> Result<&[u8], CallError> {
-    let prefix = pattern.strip_suffix(b"*").filter(|prefix| !prefix.iter().any(|byte| b"*?[\\".contains(byte)));
-    prefix.ok_or_else(|| CallError::Invalid("a pattern must be a plain prefix and a star, such as user:*".into()))
+    let prefix =
+        pattern.strip_suffix(b"*").filter(|prefix| !prefix.iter().any(|byte| b"*?[\\".contains(byte)));
+    prefix.ok_or_else(|| {
+        CallError::Invalid("a pattern must be a plain prefix and a star, such as user:*".into())
+    })
 }
 
 const SUBSCRIPTIONS_MAX: usize = 1024;

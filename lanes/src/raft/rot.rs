@@ -35,14 +35,14 @@ fn bit_rot(_: &LaneContext, transcript: &mut Transcript, stride: usize) -> Resul
     let mut states = BTreeMap::new();
     settle(&world, &mut node, &mut states)?;
     let (fingerprint, stall) = (Fingerprint::new(3), OverflowPolicy::Suspend);
-    let _applied_below =
-        node.core.propose_change(&Change::Subscribe { client: b"c", fingerprint, token: TOKEN, stall })?;
+
+    node.core.propose_change(&Change::Subscribe { client: b"c", fingerprint, token: TOKEN, stall })?;
     settle(&world, &mut node, &mut states)?;
     for number in 1..=EVENTS {
         let payload = format!("event {number}");
         let target = Target::Topic(fingerprint);
-        let _applied_below =
-            node.core.propose_change(&Change::Emit { target, origin: None, payload: payload.as_bytes() })?;
+
+        node.core.propose_change(&Change::Emit { target, origin: None, payload: payload.as_bytes() })?;
         settle(&world, &mut node, &mut states)?;
         if number == EVENTS / 2 {
             node.compact(&world)?;

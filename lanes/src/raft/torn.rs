@@ -37,8 +37,8 @@ fn torn_tail(_: &LaneContext, transcript: &mut Transcript, step: u64) -> Result<
     let fingerprint = Fingerprint::new(3);
     settle(&world, &mut node, &mut states)?;
     let stall = OverflowPolicy::Suspend;
-    let _applied_below =
-        node.core.propose_change(&Change::Subscribe { client: b"c", fingerprint, token: TOKEN, stall })?;
+
+    node.core.propose_change(&Change::Subscribe { client: b"c", fingerprint, token: TOKEN, stall })?;
     settle(&world, &mut node, &mut states)?;
     let id = node
         .core
@@ -50,14 +50,14 @@ fn torn_tail(_: &LaneContext, transcript: &mut Transcript, step: u64) -> Result<
     for number in 1..=5 {
         let origin = Some(Origin { producer: ProducerId::new(1), number });
         let payload = format!("event {number}");
-        let _applied_below = node.core.propose_change(&Change::Emit {
+        node.core.propose_change(&Change::Emit {
             target: Target::Subscription(id),
             origin,
             payload: payload.as_bytes(),
         })?;
         settle(&world, &mut node, &mut states)?;
         if number == 3 {
-            let _applied_below = node.core.propose_change(&Change::Acknowledge {
+            node.core.propose_change(&Change::Acknowledge {
                 subscription: id,
                 through: samestep_emission::Seq::new(2),
             })?;

@@ -70,8 +70,9 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
             Some("that crate assembles focused crates, so none of them may depend on it")
         }
         // `interpose` defines functions of the C library, which a program can do only once.
-        ("lane-runner", "replay-traits") | ("sim" | "guest", "interpose") => None,
-        ("tokio-providers" | "uring-rt" | "wal", "os-files") => None,
+        ("lane-runner", "replay-traits")
+        | ("sim" | "guest", "interpose")
+        | ("tokio-providers" | "uring-rt" | "wal", "os-files") => None,
         // A process has one mask for all its reports.
         ("sim" | "lane-runner" | "compose" | "cli", "secrets") => None,
         ("lane-runner", _) => Some("lane-runner's library may depend on replay-traits and secrets only"),

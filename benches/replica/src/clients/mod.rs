@@ -33,7 +33,8 @@ pub(crate) fn leads<C: Client>(port: u16) -> bool {
 /// Sets all keys.
 pub(crate) fn fill<C: Client>(port: u16) -> Result<()> {
     let keys: Vec<_> = (0..KEYS).map(key).collect();
-    block_on(try_join_all(keys.chunks(64).map(async |keys| C::connect(port).await?.set(keys).await))).map(drop)
+    block_on(try_join_all(keys.chunks(64).map(async |keys| C::connect(port).await?.set(keys).await)))
+        .map(drop)
 }
 
 pub(crate) fn run<C: Client>(port: u16, row: Row, millis: u64) -> Result<Timing> {
@@ -46,10 +47,15 @@ pub(crate) fn run<C: Client>(port: u16, row: Row, millis: u64) -> Result<Timing>
         let began = Instant::now();
         let call = |(number, mut client): (u64, C)| {
             tokio::spawn(async move {
-                let (mut rng, mut laps) = (Rng::new(number), Laps::until(began + Duration::from_millis(millis)));
+                let (mut rng, mut laps) =
+                    (Rng::new(number), Laps::until(began + Duration::from_millis(millis)));
                 loop {
                     let keys: Vec<_> = (0..row.size).map(|_| key(rng.below(KEYS))).collect();
-                    if row.call == Call::Get { client.get(&keys).await? } else { client.set(&keys).await? }
+                    if row.call == Call::Get {
+                        client.get(&keys).await?
+                    } else {
+                        client.set(&keys).await?
+                    }
                     if !laps.lap() {
                         return Result::Ok(laps);
                     }
@@ -60,7 +66,9 @@ pub(crate) fn run<C: Client>(port: u16, row: Row, millis: u64) -> Result<Timing>
         let mut timing = Timing::of(callers, row.size, began.elapsed());
         while row.call == Call::Subscribe && events.load(Ordering::Relaxed) != timing.requests {
             if began.elapsed() > Duration::from_millis(millis) + PATIENCE {
-                return Err(format!("the watcher got {events:?} events for {} writes", timing.requests).into());
+                return Err(
+                    format!("the watcher got {events:?} events for {} writes", timing.requests).into()
+                );
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
             timing.seconds = began.elapsed().as_secs_f64();

@@ -31,7 +31,11 @@ struct Leader {
 
 pub(super) fn run(node: &Node) -> Result<()> {
     let flags = (OFlags::DIRECT | OFlags::DSYNC).bits().cast_signed();
-    let file = File::options().write(true).create_new(true).custom_flags(flags).open(node.dir.join(node.id.to_string()))?;
+    let file = File::options()
+        .write(true)
+        .create_new(true)
+        .custom_flags(flags)
+        .open(node.dir.join(node.id.to_string()))?;
     let buffer = vec![7; BUFFER_BYTES + BLOCK_BYTES].leak();
     let start = buffer.as_ptr().align_offset(BLOCK_BYTES);
     let mut log = Log { file, offset: 0, buffer: &mut buffer[start..start + BUFFER_BYTES] };
@@ -56,7 +60,10 @@ pub(super) fn run(node: &Node) -> Result<()> {
         };
         let (row, began) = (row.parse::<Row>()?, Instant::now());
         let mut laps = Laps::until(began + Duration::from_millis(millis));
-        while leader.replicate(if row.call == Call::Read { 0 } else { row.size * row.callers }).map(|()| laps.lap())? {}
+        while leader
+            .replicate(if row.call == Call::Read { 0 } else { row.size * row.callers })
+            .map(|()| laps.lap())?
+        {}
         answer(Timing::of(vec![laps], row.callers, began.elapsed()));
     }
 }
@@ -101,14 +108,17 @@ impl Leader {
     fn replicate(&mut self, bytes: usize) -> Result<()> {
         self.log.buffer[..HEADER_BYTES].copy_from_slice(&u32::try_from(bytes)?.to_le_bytes());
         for (follower, unanswered) in &mut self.followers {
-            follower.write_all(self.log.buffer.get(..HEADER_BYTES + bytes).ok_or("the group is too large")?)?;
+            follower
+                .write_all(self.log.buffer.get(..HEADER_BYTES + bytes).ok_or("the group is too large")?)?;
             *unanswered += 1;
         }
         if bytes > 0 {
             self.log.write(HEADER_BYTES + bytes)?;
         }
         while self.followers.iter().all(|(_, unanswered)| *unanswered > 0) {
-            for number in readable(self.followers.iter().map(|(follower, _)| PollFd::new(follower, PollFlags::IN)))? {
+            for number in
+                readable(self.followers.iter().map(|(follower, _)| PollFd::new(follower, PollFlags::IN)))?
+            {
                 let (follower, unanswered) = &mut self.followers[number];
                 *unanswered -= follower.read(&mut [0; 256])?;
             }
@@ -122,7 +132,8 @@ impl Leader {
         let mut clients: Vec<TcpStream> = Vec::new();
         loop {
             let sockets = clients.iter().map(|client| PollFd::new(client, PollFlags::IN));
-            let (mut ready, mut bytes) = (readable(sockets.chain([PollFd::new(listener, PollFlags::IN)]))?, 0);
+            let (mut ready, mut bytes) =
+                (readable(sockets.chain([PollFd::new(listener, PollFlags::IN)]))?, 0);
             if ready.pop_if(|number| *number == clients.len()).is_some() {
                 let (client, _) = listener.accept()?;
                 clients.push(client.set_nodelay(true).map(|()| client)?);
@@ -131,7 +142,8 @@ impl Leader {
             for number in ready {
                 let buffer = &mut self.log.buffer[HEADER_BYTES + bytes..];
                 let len = clients[number].read(buffer)?;
-                let (is_set, count) = (buffer.starts_with(b"*3"), buffer[..len].iter().filter(|byte| **byte == b'*').count());
+                let (is_set, count) =
+                    (buffer.starts_with(b"*3"), buffer[..len].iter().filter(|byte| **byte == b'*').count());
                 replies.push((number, if is_set { b"+OK\r\n".repeat(count) } else { value.repeat(count) }));
                 bytes += if is_set { len } else { 0 };
             }

@@ -63,7 +63,8 @@ impl Node {
 /// Blocks until the next order. The process exits with its parent.
 fn next_order() -> Order {
     let line = std::io::stdin().lines().next().and_then(std::io::Result::ok);
-    serde_json::from_str(&line.unwrap_or_else(|| std::process::exit(0))).expect("the parent sends only orders")
+    serde_json::from_str(&line.unwrap_or_else(|| std::process::exit(0)))
+        .expect("the parent sends only orders")
 }
 
 fn answer(value: impl Serialize) {

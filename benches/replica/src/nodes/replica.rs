@@ -67,7 +67,9 @@ async fn run_row(
     let (goal, began) = (watch::Sender::new(0), Instant::now());
     let follower = follower.map(|mut follower| {
         let goal = goal.subscribe();
-        world.task().spawn("follower", async move { count(async || Follower::next(&mut follower).await, goal).await })
+        world
+            .task()
+            .spawn("follower", async move { count(async || Follower::next(&mut follower).await, goal).await })
     });
     let call = |_| {
         let (replica, command) = (replica.clone(), Rc::clone(&command));
@@ -135,11 +137,13 @@ pub(super) fn run_watchers(node: &Node) -> Result<()> {
             match order {
                 Order::Watch => {
                     goal = watch::Sender::new(0);
-                    let start = |_| Watch::start(world.clone(), [1, 2, 3].map(|id| node.address(id)), SECRET, TOPIC);
+                    let start =
+                        |_| Watch::start(world.clone(), [1, 2, 3].map(|id| node.address(id)), SECRET, TOPIC);
                     while watchers.len() < WATCHERS {
                         for mut watch in try_join_all((0..50).map(start)).await? {
                             let goal = goal.subscribe();
-                            let watcher = async move { count(async || watch.next().await, goal).await.map(|()| watch) };
+                            let watcher =
+                                async move { count(async || watch.next().await, goal).await.map(|()| watch) };
                             watchers.push(world.task().spawn("watcher", watcher));
                         }
                     }

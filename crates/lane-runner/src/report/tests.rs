@@ -159,7 +159,7 @@ fn check_schema(node: Node<'_, '_>) {
 #[test]
 fn json_reads_back_with_the_transcripts_of_failed_lanes() {
     let record = record();
-    let text = with_judged(&record, |it| json::render(it).into());
+    let text = with_judged(&record, |it| String::from(json::render(it)));
     let read: Record = serde_json::from_str(&text).unwrap();
     let mut expected = record.clone();
     for lane in [0, 3, 5] {
@@ -178,7 +178,8 @@ fn json_reads_back_with_the_transcripts_of_failed_lanes() {
 fn json_of_a_shard_has_all_transcripts() {
     let mut record = record();
     record.shard = Some("1/2".parse::<Shard>().unwrap());
-    let read: Record = serde_json::from_str(&with_judged(&record, |it| json::render(it).into())).unwrap();
+    let read: Record =
+        serde_json::from_str(&with_judged(&record, |it| String::from(json::render(it)))).unwrap();
     assert_eq!(read, record);
 }
 
@@ -202,7 +203,7 @@ fn paths_in_json_may_have_any_bytes() {
     let path = PathBuf::from(OsStr::from_bytes(b"not-utf-8-\xe9"));
     record.parts[0].lock_path.clone_from(&path);
     record.parts[0].machine.capabilities.other_file_system = Some(path);
-    let text = with_judged(&record, |it| json::render(it).into());
+    let text = with_judged(&record, |it| String::from(json::render(it)));
     assert_eq!(text.matches("\"not-utf-8-\u{fffd}\"").count(), 2, "{text}");
 }
 

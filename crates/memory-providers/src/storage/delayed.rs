@@ -53,7 +53,7 @@ impl MemoryDisk {
 
     pub(super) fn fence_writes(&self, lock: NodeId) {
         self.with_delays(|delays| {
-            delays.in_flight.iter().for_each(|write| write.locks.borrow_mut().push(lock))
+            delays.in_flight.iter().for_each(|write| write.locks.borrow_mut().push(lock));
         });
     }
 

@@ -241,7 +241,7 @@ async fn run<M: Machine, P: Providers>(replica: Replica<M, P>, job: Job<M>) {
             read(readable.map(|()| (&core.state.machine, follower)));
         }
         Job::Watch(topic, done) => {
-            drop(done.send(Box::pin(replica.watch(topic)).await.map(Watch::for_any_thread)))
+            drop(done.send(Box::pin(replica.watch(topic)).await.map(Watch::for_any_thread)));
         }
         Job::Change(id, address, mut done) => {
             // The call may wait for ever for a node that has failed.

@@ -148,7 +148,7 @@ impl<P: Providers> Subscriber<P> {
                     // The events that were lost during a retry came before the start has returned.
                     None => self.answer(|mailbox| mailbox.cursor = Some(after)),
                     Some(cursor) if after.seq > cursor.seq => {
-                        self.answer(|mailbox| mailbox.skipped_to = Some(after))
+                        self.answer(|mailbox| mailbox.skipped_to = Some(after));
                     }
                     Some(_) => {}
                 }

@@ -107,7 +107,9 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     fn finish_entry(&mut self, applying: Applying<M::Reply>) -> Result<(), Error> {
         let leader = &self.leader;
         self.state.finish(&applying, &self.committed.events, |topic| {
-            leader.iter().for_each(|leader| leader.watchers.notify(topic));
+            if let Some(leader) = &leader {
+                leader.watchers.notify(topic);
+            }
         })?;
         let Applying { entry, replies, is_change, .. } = applying;
         if is_change {

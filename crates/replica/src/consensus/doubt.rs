@@ -99,7 +99,8 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             _ if message.term < self.raw.raft.term => {}
             // Only an entry of the leader's own term proves that the log is the leader's up to there.
             MessageType::MsgHeartbeat if term_at(message.commit) != message.term => {
-                if std::mem::take(&mut message.commit) > log.last_index() {
+                let commit = std::mem::take(&mut message.commit);
+                if commit > log.last_index() {
                     self.begin_doubt();
                 }
             }

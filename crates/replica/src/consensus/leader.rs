@@ -41,6 +41,7 @@ pub(crate) type Applied = oneshot::Receiver<()>;
 
 /// The time that a leader gives to commands.
 #[derive(Default)]
+#[expect(clippy::struct_field_names, reason = "each field names its unit")]
 pub(super) struct Clock {
     wall_ms: u64,
     uptime_ms: u64,

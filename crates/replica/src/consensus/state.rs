@@ -236,7 +236,7 @@ impl<M: Machine> State<M> {
                 self.ledger.version = self.ledger.version.max(version);
             }
             Note::Settled(index) => {
-                self.ledger.unsettled = self.ledger.unsettled.filter(|(at, _)| *at > index)
+                self.ledger.unsettled = self.ledger.unsettled.filter(|(at, _)| *at > index);
             }
             Note::Check => self.ledger.checks += 1,
         }

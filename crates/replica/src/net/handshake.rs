@@ -155,7 +155,7 @@ impl Dh for Ephemeral {
         }
         let private = lock(&self.private).take().ok_or(snow::Error::Dh)?;
         agree_ephemeral(private, &UnparsedPublicKey::new(&X25519, public), |shared| {
-            out.copy_from_slice(shared)
+            out.copy_from_slice(shared);
         })
         .map_err(|_| snow::Error::Dh)
     }

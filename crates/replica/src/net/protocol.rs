@@ -90,10 +90,11 @@ impl Record {
     pub(crate) fn write(self, frame: &mut Frame) {
         match self {
             Self::Status(status) => {
-                records::push(&mut frame.tail, |out| out.extend(encode(&(STATUS, status))))
+                records::push(&mut frame.tail, |out| out.extend(encode(&(STATUS, status))));
             }
             Self::Message(mut message) => {
-                let data: Vec<Bytes> = message.entries.iter_mut().map(|entry| entry.take_data()).collect();
+                let data: Vec<Bytes> =
+                    message.entries.iter_mut().map(raft::prelude::Entry::take_data).collect();
                 records::push(&mut frame.tail, |out| {
                     out.push(MESSAGE);
                     out.reserve(message.compute_size() as usize);

@@ -56,7 +56,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
     pub(crate) async fn close(&self) -> Result<(), Error> {
         if !self.stopped.is_cancelled() {
             let ticks = self.update(Core::begin_close);
-            self.poll_for(ticks, |core| core.may_close()).await;
+            self.poll_for(ticks, Core::may_close).await;
         }
         let (earlier, promises) = (self.notices.error(), self.core.borrow().promises());
         self.stop(Error::Closed);

@@ -11,7 +11,7 @@ use crate::cluster::run;
 fn a_listing_and_its_follower_have_each_command_once() {
     run(3, identity, async |cluster| {
         let (writer, reader) = (&cluster.nodes[&1], &cluster.nodes[&cluster.follower().await]);
-        let writes = async {
+        let proposals = async {
             for round in 0..10 {
                 join_all((0..5).map(|number| writer.propose([round * 5 + number]))).await;
             }
@@ -24,7 +24,7 @@ fn a_listing_and_its_follower_have_each_command_once() {
             }
             follows
         };
-        for (mut commands, mut follower) in join(writes, follows).await.1 {
+        for (mut commands, mut follower) in join(proposals, follows).await.1 {
             // Each command has two events.
             assert_eq!(follower.position(), 2 * commands.len() as u64);
             while commands.len() < 50 {

@@ -38,24 +38,40 @@ fn open(version: &str) {
 #[test]
 fn zz_generate() {
     use crate::cluster::run;
-    run(1, |o| o.snapshot_bytes(1100), async |cluster| {
-        let node = cluster.nodes[&1].clone();
-        cluster.start(2).await;
-        node.add_member(2, &address(2)).await.unwrap();
-        node.remove_member(2).await.unwrap();
-        let (mut watch, _other) = (node.watch("all").await.unwrap(), node.watch("b").await.unwrap());
-        for c in ["a", "b", "c", "d"] { node.propose(c).await.unwrap(); cluster.sleep(20).await; println!("{:?}", (node.metrics().snapshot_index, node.metrics().applied_index)); }
-        watch.next().await.unwrap();
-        node.close().await.unwrap();
-        let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v2");
-        let _ = std::fs::remove_dir_all(&golden);
-        for dir in ["node-1", "node-1/log"] {
-            std::fs::create_dir_all(golden.join(dir)).unwrap();
-            for e in cluster.world.storage().list(dir.as_ref()).await.unwrap().iter().filter(|e| e.name != "log") {
-                let p = Path::new(dir).join(&e.name);
-                std::fs::write(golden.join(&p), cluster.read_file(&p).await).unwrap();
+    run(
+        1,
+        |o| o.snapshot_bytes(1100),
+        async |cluster| {
+            let node = cluster.nodes[&1].clone();
+            cluster.start(2).await;
+            node.add_member(2, &address(2)).await.unwrap();
+            node.remove_member(2).await.unwrap();
+            let (mut watch, _other) = (node.watch("all").await.unwrap(), node.watch("b").await.unwrap());
+            for c in ["a", "b", "c", "d"] {
+                node.propose(c).await.unwrap();
+                cluster.sleep(20).await;
+                println!("{:?}", (node.metrics().snapshot_index, node.metrics().applied_index));
             }
-        }
-        std::fs::write(golden.join("token.txt"), watch.token()).unwrap();
-    });
+            watch.next().await.unwrap();
+            node.close().await.unwrap();
+            let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v2");
+            let _ = std::fs::remove_dir_all(&golden);
+            for dir in ["node-1", "node-1/log"] {
+                std::fs::create_dir_all(golden.join(dir)).unwrap();
+                for e in cluster
+                    .world
+                    .storage()
+                    .list(dir.as_ref())
+                    .await
+                    .unwrap()
+                    .iter()
+                    .filter(|e| e.name != "log")
+                {
+                    let p = Path::new(dir).join(&e.name);
+                    std::fs::write(golden.join(&p), cluster.read_file(&p).await).unwrap();
+                }
+            }
+            std::fs::write(golden.join("token.txt"), watch.token()).unwrap();
+        },
+    );
 }

@@ -46,7 +46,8 @@ async fn a_node_on_its_own_thread_serves_the_tasks_of_tokio() {
             let node = node.clone();
             tokio::spawn(async move { node.propose("a").await.unwrap() })
         };
-        let mut replies: Vec<_> = join_all((0..100).map(spawn)).await.into_iter().map(Result::unwrap).collect();
+        let mut replies: Vec<_> =
+            join_all((0..100).map(spawn)).await.into_iter().map(Result::unwrap).collect();
         replies.sort_unstable();
         assert!(replies.into_iter().eq(round * 100 - 99..=round * 100));
         let reader = node.clone();

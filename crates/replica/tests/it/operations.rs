@@ -136,7 +136,7 @@ fn the_secret_rotates_while_all_nodes_serve() {
             assert_eq!(node.propose("a").await, Ok(step));
             cluster.nodes.insert(id, node);
             cluster.sleep(1000).await;
-            assert_eq!(cluster.nodes[&cluster.leader().await].metrics().silent, []);
+            assert_eq!(cluster.nodes[&cluster.leader().await].metrics().silent, [0_u64; 0]);
         }
     });
 }

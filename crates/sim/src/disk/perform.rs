@@ -98,16 +98,7 @@ impl Disk {
                 return Ok(Response::File(self.add_handle(inode, *options, FileClass::of(path))));
             }
             Request::OpenUnnamed { path, options } => return self.open_unnamed(path, *options),
-            Request::Lock { path } => {
-                let inode = self.find_to_open(path, OpenOptions::read_write().create())?;
-                let file = self.tree.use_file(inode)?;
-                if self.late.is_fenced(inode, kernel.now) || std::mem::replace(&mut file.is_locked, true) {
-                    self.tree.unuse_file(inode);
-                    return Err(ErrorKind::WouldBlock.into());
-                }
-                self.land_late_writes(kernel, corruption, inode);
-                return Ok(Response::Lock(LockId { node: self.node, boot: self.boot, inode }));
-            }
+            Request::Lock { path } => return self.take_lock(kernel, corruption, path),
             Request::CreateDirAll { path } => self.tree.create_dir_all(path)?,
             Request::Rename { from, to } => {
                 self.tree.rename(from, to)?;
@@ -185,6 +176,22 @@ impl Disk {
             }
         }
         Ok(Response::Done)
+    }
+
+    fn take_lock<E>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        corruption: &mut CorruptionMap,
+        path: &Path,
+    ) -> io::Result<Response> {
+        let inode = self.find_to_open(path, OpenOptions::read_write().create())?;
+        let file = self.tree.use_file(inode)?;
+        if self.late.is_fenced(inode, kernel.now) || std::mem::replace(&mut file.is_locked, true) {
+            self.tree.unuse_file(inode);
+            return Err(ErrorKind::WouldBlock.into());
+        }
+        self.land_late_writes(kernel, corruption, inode);
+        Ok(Response::Lock(LockId { node: self.node, boot: self.boot, inode }))
     }
 
     fn exchange(&mut self, corruption: &mut CorruptionMap, a: &Path, b: &Path) -> io::Result<()> {

@@ -183,7 +183,8 @@ impl<'a> Explanation<'a> {
         let failure = |failure: &Failure| json!({ "kind": failure.kind(), "message": failure.to_string(), "checked_at": self.site_of(failure) });
         let mut last_output = Map::new();
         for (node, output) in &self.outputs {
-            let lines: Vec<Value> = output.last_lines().iter().map(|line| line.to_json()).collect();
+            let lines: Vec<Value> =
+                output.last_lines().iter().map(super::output::LastLine::to_json).collect();
             if !lines.is_empty() {
                 last_output.insert(node_name(nodes, Some(*node)).to_owned(), lines.into());
             }

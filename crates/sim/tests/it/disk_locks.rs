@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::task::{Context, Waker};
 
-use samestep_provider_traits::{AlignedBuf, File, OpenOptions, Providers, StorageProvider};
+use samestep_provider_traits::{AlignedBuf, File, OpenOptions, StorageProvider};
 use samestep_sim::{CrashConfiguration, Down, SimWorld, StorageConfiguration, WorldConfig};
 
 fn sector(byte: u8) -> AlignedBuf {

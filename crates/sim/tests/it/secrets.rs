@@ -15,6 +15,10 @@ const VARIABLES: [(&str, &str); 2] =
 const SECRETS: [&str; 3] = ["tulip-harbour", "hunter2", "from-the-dotenv"];
 
 #[test]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the test starts itself again, with secrets in the environment"
+)]
 fn no_file_has_a_secret() {
     if let Ok(kind) = env::var(KIND) {
         let check = Check::new().seeds(2).without_process().regressions("regressions.txt");
@@ -63,20 +67,20 @@ fn no_file_has_a_secret() {
 }
 
 fn define(test: &mut Test, kind: &str) {
-    let (kind, text) = (kind.to_owned(), SECRETS.join(" "));
-    assert!(kind != "setup", "{text}");
+    let (kind, message) = (kind.to_owned(), SECRETS.join(" "));
+    assert!(kind != "setup", "{message}");
     let _server = test.node("server", 1, |node| async move {
         let (stream, _) = node.listen(80).await?.accept().await?;
         Ok(stream.write_all(SECRETS.join(" ").into_bytes()).await.0?)
     });
     test.client("user", move |node| {
-        let (kind, text) = (kind.clone(), text.clone());
+        let (kind, message) = (kind.clone(), message.clone());
         async move {
             node.sleep(std::time::Duration::from_secs(1)).await;
             node.connect("server:80").await?.read(vec![0; 64]).await.0?;
-            assert!(kind != "panic", "{text}");
-            assert_always!(kind != "check", "login", "{text}");
-            Err(text.into())
+            assert!(kind != "panic", "{message}");
+            assert_always!(kind != "check", "login", "{message}");
+            Err(message.into())
         }
     });
 }

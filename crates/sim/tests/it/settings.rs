@@ -30,7 +30,9 @@ fn search(
             let values = [state.get("first").unwrap_or(0), setting(&context)];
             check(values).then_some(()).ok_or("wrong value".into())
         });
-        chaos.into_iter().for_each(|chaos| test.chaos(chaos.clone()));
+        if let Some(chaos) = chaos {
+            test.chaos(chaos.clone());
+        }
     })
 }
 

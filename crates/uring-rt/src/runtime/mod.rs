@@ -475,7 +475,7 @@ impl RuntimeBuilder {
                     let driver = self.threads_driver(Some(error.to_string()))?;
                     // Unlike `eprintln`, this does not panic if standard error is closed.
                     WARNING.call_once(|| {
-                        drop(writeln!(io::stderr(), "samestep-uring-rt: running on threads: {error}"))
+                        drop(writeln!(io::stderr(), "samestep-uring-rt: running on threads: {error}"));
                     });
                     driver
                 }

@@ -65,9 +65,9 @@ fn a_held_reply_precedes_a_reset() {
                 let (server, mut client) = pipelined(&world).await;
                 server.write_all("no").await.0.unwrap();
                 if is_dropped {
-                    drop(server)
+                    drop(server);
                 } else {
-                    server.reset().await.unwrap()
+                    server.reset().await.unwrap();
                 }
                 let mut reply = Vec::new();
                 assert_eq!(client.read_to_end(&mut reply).unwrap_err().kind(), ErrorKind::ConnectionReset);

@@ -165,7 +165,7 @@ fn an_event_waits_for_one_step_of_a_yielding_task() {
                     });
                 }),
                 (Box::pin(async move { drop(near.read(vec![0; 1]).await) }), &mut || {
-                    far.write_all(b"x").unwrap()
+                    far.write_all(b"x").unwrap();
                 }),
             ];
             for (wait, cause) in waits {

@@ -30,6 +30,7 @@ fn no_call_waits_for_a_server_on_the_shard() {
     let device = require!(mount_fuse(&target));
     let mounted = Mounted(&target);
     let gate = Arc::<Gate>::default();
+    #[expect(clippy::disallowed_methods, reason = "the kernel needs a server that runs beside the shard")]
     let server = thread::spawn({
         let gate = Arc::clone(&gate);
         move || serve(&device, &gate)

@@ -61,6 +61,7 @@ pub(super) struct TailFacts {
 
 /// The facts about the header or payload that fails its checksum.
 #[derive(Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a column of the table")]
 pub(super) struct SectorFacts {
     /// Column `own`: the defect is in a sector that this segment has provably written, with the bytes of the defect.
     pub(super) is_written: bool,

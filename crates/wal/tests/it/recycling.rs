@@ -103,7 +103,7 @@ fn garbled_bytes_are_corruption_or_count_as_dropped() {
         match Wal::open_on(SimDisk::from_image(&image), Options::default()) {
             Ok((_, report)) => assert!(!has_stamp && report.dropped_bytes > 0, "{start}..{end}: {report:?}"),
             Err(error) => {
-                assert!(has_stamp && matches!(error, OpenError::Corrupt(_)), "{start}..{end}: {error}")
+                assert!(has_stamp && matches!(error, OpenError::Corrupt(_)), "{start}..{end}: {error}");
             }
         }
     }

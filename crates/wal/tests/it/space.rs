@@ -116,9 +116,9 @@ fn a_full_disk_with_copy_on_write_lets_the_log_open_and_prune() {
             wal.prune_through(Index::new(12)).unwrap();
         }
         if is_killed {
-            cow.disk.kill(wal)
+            cow.disk.kill(wal);
         } else {
-            wal.close().unwrap()
+            wal.close().unwrap();
         }
         cow.fill();
         let wal = cow.open(options);

@@ -24,7 +24,8 @@ impl Server {
     pub(crate) fn start(mut command: Command) -> Self {
         let (mut child, mut line) = (command.stdout(Stdio::piped()).spawn().unwrap(), String::new());
         BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        let address = line.split([' ', ',', '\n']).find(|word| word.contains(':')).expect("the server must start");
+        let address =
+            line.split([' ', ',', '\n']).find(|word| word.contains(':')).expect("the server must start");
         Self { child, address: address.to_owned() }
     }
 

@@ -48,7 +48,10 @@ async fn server(context: SimContext) -> Outcome {
         loop {
             let ((stream, _), stores) = (listener.accept().await?, Rc::clone(&stores));
             let execute = async move |shard: usize, commands| stores[shard].execute(commands).await;
-            drop(context.task().spawn("client", connection::serve(stream, Permit::default(), Router { shard_count: 2, execute })));
+            drop(context.task().spawn(
+                "client",
+                connection::serve(stream, Permit::default(), Router { shard_count: 2, execute }),
+            ));
         }
     };
     let maintain = async { try_join_all(stores.iter().map(Store::maintain)).await.map(drop).map_err(plain) };

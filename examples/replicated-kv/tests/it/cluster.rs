@@ -68,7 +68,8 @@ impl Cluster {
         let mut leader = None;
         wait_until("the founders agree on a leader", || {
             let statuses = [1, 2, 3].map(|id| self.insist(id, &["GET", "a"]) + &self.insist(id, &["STATUS"]));
-            leader = (1..=3).find(|id| statuses.iter().all(|status| status.contains(&format!("leader={id}"))));
+            leader =
+                (1..=3).find(|id| statuses.iter().all(|status| status.contains(&format!("leader={id}"))));
             leader.is_some()
         });
         [2, 3, 4].map(|step| (leader.unwrap() + step) % 3 + 1)

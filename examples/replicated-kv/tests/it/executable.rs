@@ -20,7 +20,10 @@ fn callers_on_the_followers_lose_and_repeat_nothing_when_the_leader_is_killed() 
     for round in 0..size(3, 20) {
         let [leader, followers @ ..] = cluster.roles();
         let mut subscriber = cluster.connect(followers[0]);
-        assert_eq!(subscriber.call(&["PSUBSCRIBE", &format!("{round}:*")]).unwrap().rsplit(' ').next(), Some(":1"));
+        assert_eq!(
+            subscriber.call(&["PSUBSCRIBE", &format!("{round}:*")]).unwrap().rsplit(' ').next(),
+            Some(":1")
+        );
         let (confirmed, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));
         let await_writes = || {
             let enough = confirmed.load(Ordering::Relaxed) + 200;

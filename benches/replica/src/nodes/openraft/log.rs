@@ -66,7 +66,8 @@ fn write(engine: &Engine, appends: &mpsc::Receiver<Append>) -> crate::Result<()>
         let (mut records, mut callbacks) = (Vec::new(), Vec::new());
         for (entries, callback) in [first].into_iter().chain(appends.try_iter()) {
             for entry in &entries {
-                let len = if let EntryPayload::Normal(command) = &entry.payload { command.0.len() } else { 0 };
+                let len =
+                    if let EntryPayload::Normal(command) = &entry.payload { command.0.len() } else { 0 };
                 let mut value = Vec::with_capacity(len + 40);
                 index += 1;
                 value.extend(index.to_le_bytes());
@@ -94,7 +95,10 @@ fn write(engine: &Engine, appends: &mpsc::Receiver<Append>) -> crate::Result<()>
 }
 
 impl RaftLogReader<C> for Log {
-    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(&mut self, range: R) -> io::Result<Vec<EntryOf<C>>> {
+    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
+        &mut self,
+        range: R,
+    ) -> io::Result<Vec<EntryOf<C>>> {
         let kept = self.kept.lock().unwrap();
         let (first, len) = (kept.entries.front().map_or(0, |entry| entry.log_id.index), kept.entries.len());
         let at = |index: u64| (index.saturating_sub(first) as usize).min(len);

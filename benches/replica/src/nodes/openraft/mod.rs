@@ -104,9 +104,9 @@ async fn run_row(raft: &Raft, row: Row, millis: u64) -> crate::Result<Timing> {
 /// Its snapshots stay in memory, and are never sent.
 #[derive(Clone, Default)]
 pub struct Counter {
- count: u64,
- applied: Option<LogIdOf<C>>,
- members: StoredMembershipOf<C>,
+    count: u64,
+    applied: Option<LogIdOf<C>>,
+    members: StoredMembershipOf<C>,
 }
 
 impl RaftSnapshotBuilder<C> for Counter {
@@ -126,11 +126,14 @@ impl RaftStateMachine<C> for Counter {
         Ok((self.applied, self.members.clone()))
     }
 
-    async fn apply<S: Stream<Item = io::Result<EntryResponder<C>>> + Unpin + Send>(&mut self, mut entries: S) -> io::Result<()> {
+    async fn apply<S: Stream<Item = io::Result<EntryResponder<C>>> + Unpin + Send>(
+        &mut self,
+        mut entries: S,
+    ) -> io::Result<()> {
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
             self.count += 1;
-self.applied = Some(entry.log_id);
+            self.applied = Some(entry.log_id);
             if let EntryPayload::Membership(members) = entry.payload {
                 self.members = StoredMembershipOf::<C>::new(self.applied, members);
             }

@@ -6,7 +6,9 @@ use futures_util::{Stream, StreamExt, stream};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
-use openraft::raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendError, VoteRequest, VoteResponse};
+use openraft::raft::{
+    AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendError, VoteRequest, VoteResponse,
+};
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::{BasicNode, RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
@@ -86,7 +88,11 @@ impl RaftNetworkFactory<C> for Link {
 impl RaftNetworkV2<C> for Link {
     type SnapshotData = u64;
 
-    async fn append_entries(&mut self, rpc: AppendEntriesRequest<C>, _: RPCOption) -> Result<AppendResult<C>, RPCError<C>> {
+    async fn append_entries(
+        &mut self,
+        rpc: AppendEntriesRequest<C>,
+        _: RPCOption,
+    ) -> Result<AppendResult<C>, RPCError<C>> {
         let (mut input, mut output) = match self.1.take() {
             Some(idle) => idle,
             None => self.connect(false).await?,
@@ -97,7 +103,11 @@ impl RaftNetworkV2<C> for Link {
         Ok(result)
     }
 
-    fn stream_append<'s, S>(&'s mut self, requests: S, _: RPCOption) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<C>, RPCError<C>>>, RPCError<C>>>
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
+        _: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<C>, RPCError<C>>>, RPCError<C>>>
     where
         S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'static,
     {
@@ -117,15 +127,18 @@ impl RaftNetworkV2<C> for Link {
                 }
                 Some(output)
             });
-            let answers = stream::unfold((self, input, wanted, sender, true), |(link, mut input, mut wanted, sender, is_ok)| async move {
-                if wanted.recv().await.is_none() {
-                    link.1 = sender.await.ok().flatten().filter(|_| is_ok).map(|output| (input, output));
-                    return None;
-                }
-                let answer = input.answer().await;
-                let is_ok = is_ok && matches!(answer, Ok(Ok(_)));
-                Some((answer, (link, input, wanted, sender, is_ok)))
-            });
+            let answers = stream::unfold(
+                (self, input, wanted, sender, true),
+                |(link, mut input, mut wanted, sender, is_ok)| async move {
+                    if wanted.recv().await.is_none() {
+                        link.1 = sender.await.ok().flatten().filter(|_| is_ok).map(|output| (input, output));
+                        return None;
+                    }
+                    let answer = input.answer().await;
+                    let is_ok = is_ok && matches!(answer, Ok(Ok(_)));
+                    Some((answer, (link, input, wanted, sender, is_ok)))
+                },
+            );
             Ok(Box::pin(answers) as BoxStream<'s, _>)
         })
     }
@@ -153,7 +166,11 @@ pub(super) async fn serve(raft: Raft, stream: TcpStream) -> io::Result<()> {
     if input.next().await? {
         return output.send(vec![raft.vote(input.next().await?).await.unwrap()]).await;
     }
-    let mut answers = Box::pin(raft.stream_append(input.all()).map(|answer| answer.unwrap().map_err(StreamAppendError::<C>::from)).ready_chunks(64));
+    let mut answers = Box::pin(
+        raft.stream_append(input.all())
+            .map(|answer| answer.unwrap().map_err(StreamAppendError::<C>::from))
+            .ready_chunks(64),
+    );
     while let Some(chunk) = answers.next().await {
         output.send(chunk).await?;
     }

@@ -61,7 +61,7 @@ impl WorldState {
         if !self.failures.is_empty() || self.diagnostics.known.has_panic_of(&record) {
             return;
         }
-        let advice = self.diagnostics.known.advises.then(|| advice_on(&record)).unwrap_or_default();
+        let advice = if self.diagnostics.known.advises { advice_on(&record) } else { String::new() };
         let error = record.failure.to_string();
         let message = format!("{}\n    {reason}{advice}", error.trim_end());
         record.failure = Failure::Error { message };

@@ -152,10 +152,10 @@ impl State {
     pub(super) fn start_write(self: &Rc<Self>, prepared: Submission, class: Option<u32>) -> OpFuture {
         let set = self.writes.begin();
         let op = self.start_transfer(prepared, write_tag(set), class);
-        if !op.is_started() {
-            self.writes.end(set);
-        } else {
+        if op.is_started() {
             self.note_write_begun();
+        } else {
+            self.writes.end(set);
         }
         op
     }

@@ -48,7 +48,9 @@ impl Driver {
         fences.released.retain_mut(|(fence, keys)| {
             keys.retain(|key| records.get(*key).is_some_and(is_changing));
             if keys.is_empty() && *phase != Phase::Leaked {
-                rings.iter_mut().for_each(|state| state.ring.unregister_file(fence.file().as_raw_fd()));
+                for state in rings.iter_mut() {
+                    state.ring.unregister_file(fence.file().as_raw_fd());
+                }
             }
             !keys.is_empty()
         });

@@ -34,7 +34,9 @@ impl Bench {
 
     fn restore(&self, files: &[(std::path::PathBuf, Vec<u8>)]) {
         self.files().iter().for_each(|path| fs::remove_file(path).unwrap());
-        files.iter().for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
+        for (path, bytes) in files {
+            fs::write(path, bytes).unwrap();
+        }
     }
 }
 
@@ -55,7 +57,7 @@ fn each_flipped_bit_of_the_last_group_is_reported() {
             }
             checksums.push(end);
             let bits = used.iter().flat_map(|byte| byte * 8..byte * 8 + 8);
-            for bit in bits.step_by(size(used.len() / 3 | 1, 1)) {
+            for bit in bits.step_by(size((used.len() / 3) | 1, 1)) {
                 let mut flipped = sound.clone();
                 flipped[bit / 8] ^= 1 << (bit % 8);
                 fs::write(&path, flipped).unwrap();

@@ -22,7 +22,10 @@ pub(super) async fn client(node: SimContext) -> Fallible {
         while insist(&node, &["GET", &format!("short:{number}")]).await != "$-1" {
             node.sleep(Duration::from_secs(1)).await;
         }
-        assert_always!(insist(&node, &["GET", &format!("long:{number}")]).await == "x", "no key expires early");
+        assert_always!(
+            insist(&node, &["GET", &format!("long:{number}")]).await == "x",
+            "no key expires early"
+        );
     }
     Ok(())
 }

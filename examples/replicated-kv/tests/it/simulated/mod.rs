@@ -16,9 +16,7 @@ use samestep_replica::{Error, Options, Replica, Watch, WatchError};
 use samestep_replicated_kv::machine::ALL_KEYS;
 use samestep_replicated_kv::operation::{Action, decode};
 use samestep_replicated_kv::server;
-use samestep_sim::{
-    Chaos, Check, FaultFamily, SimContext, SimProviders, Test, assert_sometimes,
-};
+use samestep_sim::{Chaos, Check, FaultFamily, SimContext, SimProviders, Test, assert_sometimes};
 use samestep_workloads::oracle::{Answer, RegisterOperation, RegisterOutcome, Registers};
 use samestep_workloads::{AsyncClient, Fallible, Watcher, Workload};
 

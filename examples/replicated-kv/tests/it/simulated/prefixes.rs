@@ -27,7 +27,9 @@ pub(super) fn add(test: &mut Test) {
     let (of_writer, of_subscriber) = (Rc::clone(&writes), Rc::clone(&writes));
     test.client("writer", move |node| writer(node, Rc::clone(&of_writer)));
     test.client("subscriber", move |node| subscriber(node, Rc::clone(&of_subscriber)));
-    test.at_end("no refused write applies", move |_| writes.borrow().refused.is_disjoint(&writes.borrow().seen));
+    test.at_end("no refused write applies", move |_| {
+        writes.borrow().refused.is_disjoint(&writes.borrow().seen)
+    });
 }
 
 fn key(number: u64) -> &'static str {
@@ -66,7 +68,10 @@ async fn subscribe(node: &SimContext, writes: &RefCell<Writes>) -> Fallible {
     let (first, mut seen) = (writes.borrow().count, BTreeSet::new());
     while let [_, _, name, value] = &connection.elements().await?[..] {
         let (number, writes) = (value.parse().unwrap(), &mut *writes.borrow_mut());
-        assert_always!(name == key(number) && name.starts_with("count:"), "a subscriber gets only its prefix");
+        assert_always!(
+            name == key(number) && name.starts_with("count:"),
+            "a subscriber gets only its prefix"
+        );
         assert_always!(seen.insert(number), "a subscriber gets no write twice");
         // The writer has waited for each of these before it began `number`.
         let mut earlier = writes.confirmed.range(first.min(number)..number);

@@ -69,21 +69,21 @@ impl Lasting {
         for cure in cures {
             let cured_at = driver.now()?;
             take_back(driver, begun, *cure)?;
-            let Some((cured, resumed_at)) =
+            let Some((resumed, resumed_at)) =
                 next_cured(driver, begun, *cure, &starved, count, cured_at + time).await
             else {
                 continue;
             };
             if !is_long {
-                return suspect(driver, format!("{:?} starves {}", cured.kind, cure.condition(self)));
+                return suspect(driver, format!("{:?} starves {}", resumed.kind, cure.condition(self)));
             }
             let [began_at, control_at, cured_at] =
                 [began_at, control_at, cured_at].map(|it| it + driver.began_at);
-            let (name, text) = (&cured.name, &begun.text);
+            let (name, text) = (&resumed.name, &begun.text);
             let mut message = format!("{name:?} starves {}", cure.condition(self));
             let _ = write!(message, "\n    {:>8}  from here on, {text}", seconds(began_at));
-            let _ = write!(message, "\n    {:>8}  the last success of {name:?}", seconds(cured.duty.last));
-            let gap = seconds(control_at - cured.duty.last);
+            let _ = write!(message, "\n    {:>8}  the last success of {name:?}", seconds(resumed.duty.last));
+            let gap = seconds(control_at - resumed.duty.last);
             let _ = write!(message, "\n    {:>8}  none for {gap}", seconds(control_at));
             if let Some(other) = others.iter().max_by_key(|it| (!it.has_server, successes(it, &before))) {
                 let _ = write!(message, ", although {:?} went on", other.name);
@@ -95,7 +95,7 @@ impl Lasting {
                 seconds(cured_at)
             );
             let failure = Failure::Check { name: CHECK.to_owned(), message: message + &details };
-            let cause = Some(format!("{CHECK} {} {cure:?}", cured.kind));
+            let cause = Some(format!("{CHECK} {} {cure:?}", resumed.kind));
             return driver.with_state(|core| core.record_failure(Record { cause, ..failure.into() }));
         }
         // A server that has left its cluster also stops its own calls, which no control cures.

@@ -50,7 +50,7 @@ impl Lasting {
         let due = driver.decider(Site::Schedule).seeded(&(self.usual_time / 6..self.usual_time / 4))?;
         driver.begins_fault(1, due).await?.then_some(())?;
         driver.with_state(|core| {
-            core.kernel.progress.duties.stop_learning(core.kernel.now.since_start(), due)
+            core.kernel.progress.duties.stop_learning(core.kernel.now.since_start(), due);
         })?;
         let begun = if self.condition.trouble.is_slow() {
             self.slow_down(driver)?
