@@ -28,7 +28,6 @@ use samestep_sim::command::Snapshots;
 #[doc(hidden)]
 pub use crate::file::Selection;
 #[doc(hidden)]
-#[doc(hidden)]
 pub use crate::output::{Counts, Tally, error_in};
 #[doc(hidden)]
 pub use crate::plan::LoneCommand;
