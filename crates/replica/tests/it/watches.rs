@@ -1,6 +1,7 @@
 //! Watches that keep up, lag, restart and leave.
 
 use std::convert::identity;
+use std::ops::Range;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -64,6 +65,44 @@ fn a_token_resumes_after_its_event() {
             assert_eq!(resume(cluster, topic, token).err(), Some(WatchError::Gone));
         }
     });
+}
+
+/// Concurrent commands share one entry, so its index cannot name an event.
+#[test]
+fn tokens_and_losses_are_exact_within_a_group_after_a_restart() {
+    async fn propose_and_restart(cluster: &mut Cluster, numbers: Range<u8>) {
+        let leader = &cluster.nodes[&cluster.leader().await];
+        let before = leader.metrics().last_index;
+        join_all(numbers.map(|number| leader.propose([number]))).await;
+        assert!(leader.metrics().last_index <= before + 3, "the commands must share an entry");
+        cluster.sleep(1000).await;
+        for id in 1..=3 {
+            cluster.kill(id).await;
+            cluster.start(id).await;
+        }
+    }
+    // A watch may have 20 pending events. They return from the log, or from a snapshot.
+    let from_log: fn(Options) -> Options = |options| options.watch_bytes_max(5120);
+    for configure in [from_log, |options| options.watch_bytes_max(5120).snapshot_bytes(1)] {
+        run(3, configure, async |cluster| {
+            let mut token = start(cluster, "all").await.token();
+            propose_and_restart(cluster, 0..10).await;
+            for number in 0..4 {
+                let mut watch = resume(cluster, "all", &token).unwrap();
+                assert_eq!(watch.next().await.unwrap(), [number]);
+                token = watch.token();
+            }
+            propose_and_restart(cluster, 10..40).await;
+            let mut watch = resume(cluster, "all", &token).unwrap();
+            let Err(WatchError::Lost { events }) = watch.next().await else { panic!("no event is lost") };
+            cluster.propose([40]).await;
+            watch = resume(cluster, "all", &watch.token()).unwrap();
+            for number in 4 + u8::try_from(events).unwrap()..=40 {
+                assert_eq!(watch.next().await.unwrap(), [number]);
+            }
+            assert!(events <= 36);
+        });
+    }
 }
 
 #[test]

@@ -24,7 +24,7 @@ use self::connection::{Connection, insist};
 
 #[test]
 fn the_store_survives_a_datacenter() {
-    search(Chaos::datacenter());
+    search(Chaos::datacenter().with_old_disks());
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn define(test: &mut Test, chaos: Chaos) {
 fn add_servers(test: &mut Test) -> Invariants {
     let invariants = Invariants::default();
     let shared = invariants.clone();
-    test.node("kv", 4, move |node| server(node, shared.clone())).restarts(Duration::from_millis(500));
+    test.node("kv", 4, move |node| server(node, shared.clone())).restarts(Duration::from_millis(500)).survives(1);
     invariants
 }
 
