@@ -147,6 +147,7 @@ fn idle_connections_keep_no_caller_out() {
         let mut idle = Vec::new();
         for _ in 0..600 {
             idle.push(cluster.world.network().connect_to(&address(1)).await.unwrap());
+            cluster.sleep(1).await;
         }
         let began = cluster.world.time().now();
         cluster.nodes[&1].watch("all").await.unwrap();
