@@ -178,6 +178,12 @@ impl Check {
     /// check or sequence of disk calls, and continue with other random decisions. Most of the others also stall
     /// threads of executables, at the instructions that touch shared data. Some break connections in the middle of a
     /// write, or hit only one kind of server.
+    ///
+    /// ```
+    /// samestep_sim::Check::new().seeds(200).run(|test| {
+    ///     test.client("client", |_| async { Ok(()) });
+    /// });
+    /// ```
     pub fn seeds(self, count: usize) -> Self {
         self.iterations(IterationControl::FixedCount(count))
     }

@@ -8,10 +8,10 @@ use std::time::Duration;
 use crate::kernel::{Kernel, NodeId};
 use crate::net::config::latency::duration_nanos;
 use crate::net::message_rules::Rule;
-use crate::net::{EndId, Message, MessageAction, Network, NetworkConfiguration, Partition, PartitionId};
+use crate::net::{EndId, Message, MessageAction, Network, Partition, PartitionId};
 use crate::providers::SimTcpStream;
 use crate::world::due_event::Due;
-use crate::world::{SimWorld, WorldConfig};
+use crate::world::SimWorld;
 
 /// The network of a simulated world, for tests that configure it, inject faults or inspect messages.
 ///
@@ -22,16 +22,6 @@ pub struct SimNetwork {
 }
 
 impl SimWorld {
-    /// Creates a world with seed 0 and this network configuration.
-    pub fn new_with_network_config(configuration: NetworkConfiguration) -> Self {
-        Self::new_with_network_config_and_seed(configuration, 0)
-    }
-
-    /// Creates a world with this seed and network configuration.
-    pub fn new_with_network_config_and_seed(configuration: NetworkConfiguration, seed: u64) -> Self {
-        Self::with_config(WorldConfig::new(seed).network(configuration))
-    }
-
     /// The network of this world.
     pub fn network(&self) -> SimNetwork {
         SimNetwork { world: self.clone() }

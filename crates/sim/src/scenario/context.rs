@@ -130,6 +130,22 @@ impl SimContext {
     }
 
     /// The files and directories on this member's disk.
+    ///
+    /// ```
+    /// use std::path::Path;
+    ///
+    /// use samestep_provider_traits::{File, OpenOptions, StorageProvider};
+    ///
+    /// samestep_sim::check(|test| {
+    ///     test.client("writer", |node| async move {
+    ///         let file = node.storage().open(Path::new("state"), OpenOptions::read_write().create()).await?;
+    ///         file.write_all_and_sync(b"ready".to_vec(), 0).await.0?;
+    ///         // Until its directory is synced, a crash can lose a new file.
+    ///         node.storage().sync_dir(Path::new(".")).await?;
+    ///         Ok(())
+    ///     });
+    /// });
+    /// ```
     pub fn storage(&self) -> &SimStorageProvider {
         self.inner.providers.storage()
     }
@@ -151,6 +167,22 @@ impl SimContext {
     ///
     /// Returns the error of the last attempt. Returns [`InvalidInput`](ErrorKind::InvalidInput) if `target` is not of
     /// the form `name:port`.
+    ///
+    /// ```
+    /// use samestep_provider_traits::{TcpListener, TcpStream};
+    ///
+    /// samestep_sim::check(|test| {
+    ///     let _server = test.node("greeter", 1, |node| async move {
+    ///         let (stream, _) = node.listen(80).await?.accept().await?;
+    ///         Ok(stream.write_all(b"hello".to_vec()).await.0?)
+    ///     });
+    ///     test.client("client", |node| async move {
+    ///         let stream = node.connect("greeter:80").await?;
+    ///         assert_eq!(stream.read_exact(vec![0; 5]).await.1, b"hello");
+    ///         Ok(())
+    ///     });
+    /// });
+    /// ```
     pub async fn connect(&self, target: &str) -> io::Result<SimTcpStream> {
         let malformed = || {
             let message = format!("cannot connect to {target:?}: expected the form `name:port`");

@@ -8,6 +8,7 @@ use super::super::outlines::Length;
 use super::{Assignment, Lengths, NodeId, PlannedOutage, PlannedStep, Replay, Schedule, Starts, Strategy};
 use crate::campaign::policy::Shares;
 use crate::kernel::triggers::DiskCalls;
+use crate::scenario::faults::strategies::lasting::condition::{Condition, Trouble};
 use crate::scenario::faults::strategies::walk::{Scope, Way};
 use crate::world::nodes::code_sites::SitesSeen;
 
@@ -40,7 +41,10 @@ fn schedule(clusters: &[&[u32]], master_seed: u64) -> Schedule {
 
 /// The first 128 runs, for a system that also has shared data, but no branches.
 fn search(clusters: &[&[u32]], master_seed: u64) -> Vec<Replay> {
-    let mut schedule = schedule(clusters, master_seed);
+    complete(schedule(clusters, master_seed))
+}
+
+fn complete(mut schedule: Schedule) -> Vec<Replay> {
     let mut runs = schedule.generation(0, 0..32, 0);
 
     // The findings of the first generation.
@@ -89,6 +93,19 @@ fn each_strategy_that_applies_has_an_early_run_and_a_second_one() {
         let default = counts(&runs[..64]);
         assert!(counts(&runs).keys().all(|name| default[name] >= 2), "{default:?}");
     }
+}
+
+#[test]
+fn a_default_search_with_calls_tries_each_kind_of_lasting_fault() {
+    let mut schedule = schedule(SYSTEMS[1], 0);
+    schedule.facts.seen.has_calls = true;
+    schedule.facts.parts.troubles = Trouble::ALL.into_iter().filter(|it| *it != Trouble::NarrowLinks).collect();
+    let runs = complete(schedule);
+    let lasting = runs[..64].iter().map(assignment).filter(|it| it.strategy == Strategy::Lasting);
+    let tried: Vec<_> = lasting.map(|it| Condition::of_variant(it.variant).unwrap().trouble).collect();
+    let is_tried = |trouble: &Trouble| trouble.is_slow() || tried.contains(trouble);
+    assert!(tried.contains(&Trouble::SlowLinks) && Trouble::ALL.iter().all(is_tried), "{tried:?}");
+    assert!(tried.len() <= 64 / 6, "{tried:?}");
 }
 
 #[test]
