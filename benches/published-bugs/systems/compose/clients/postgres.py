@@ -4,6 +4,7 @@ import os
 import random
 import socket
 import struct
+import sys
 
 import workload
 
@@ -46,6 +47,8 @@ class Postgres:
 
 
 if "CREATES" in os.environ:
-    workload.Session(Postgres).insist(Postgres.create)
+    workload.Session(Postgres, sys.argv[1:2]).insist(Postgres.create)
+    for replica in sys.argv[2:]:
+        workload.Session(Postgres, [replica]).insist(Postgres.read)
 else:
     workload.run(Postgres)

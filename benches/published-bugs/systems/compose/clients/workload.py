@@ -2,10 +2,12 @@
 
 The workload knows nothing of the bugs. An adapter is a class with `add` and `read`, whose constructor connects to a host.
 With the variable EACH_HOST, each host has a writer of its own, and must have all numbers in the end. For that, an adapter
-can define `lacks` instead of `read`.
+can define `lacks` instead of `read`. With READS_REPLICA, the first host takes the writes, the others take reads, and a
+history has both.
 """
 
 import itertools
+import json
 import os
 import random
 import sys
@@ -49,6 +51,8 @@ def run(adapter, settles=False):
     """A system that `settles` gets more time before the last read."""
     if "EACH_HOST" in os.environ:
         return run_on_each_host(adapter)
+    if "READS_REPLICA" in os.environ:
+        return run_with_replicas(adapter)
     session = Session(adapter)
     seconds = int(os.environ["SAMESTEP_FAULT_SECONDS"])
     end = time.monotonic() + seconds
@@ -62,6 +66,26 @@ def run(adapter, settles=False):
         session.connection = None
     if lost := confirmed - session.insist(lambda connection: connection.read(), max(seconds, 30)):
         sys.exit(f"{len(lost)} confirmed writes are lost")
+
+
+def run_with_replicas(adapter):
+    end = time.monotonic() + int(os.environ["SAMESTEP_FAULT_SECONDS"])
+    primary, replicas = Session(adapter, sys.argv[1:2]), Session(adapter, sys.argv[2:])
+    processes = itertools.count()
+
+    def recorded(f, value, call):
+        event = {"process": next(processes), "f": f, "value": value}
+        with open(os.environ["SAMESTEP_HISTORY"], "a", buffering=1) as history:
+            print(json.dumps({**event, "type": "invoke"}), file=history)
+            result = call()
+            event["value"] = sorted(result) if isinstance(result, set) else value
+            print(json.dumps({**event, "type": "info" if result is None else "ok"}), file=history)
+
+    for number in itertools.takewhile(lambda _: time.monotonic() < end, itertools.count()):
+        recorded("add", number, lambda: primary.attempt(lambda connection: connection.add(number)))
+        recorded("read", None, lambda: replicas.attempt(adapter.read))
+        time.sleep(0.2)
+    recorded("read", None, lambda: primary.insist(adapter.read, 90))
 
 
 def run_on_each_host(adapter):
