@@ -10,8 +10,8 @@ use crate::net::config::latency::duration_nanos;
 use crate::net::message_rules::Rule;
 use crate::net::{EndId, Message, MessageAction, Network, Partition, PartitionId};
 use crate::providers::SimTcpStream;
-use crate::world::due_event::Due;
 use crate::world::SimWorld;
+use crate::world::due_event::Due;
 
 /// The network of a simulated world, for tests that configure it, inject faults or inspect messages.
 ///
