@@ -1,4 +1,5 @@
 //! Rocks: saved kernels in a format that every release of Vere can load, in files `.urb/roc/<event>.jam`.
+//! Needs the default feature `vere`.
 //!
 //! A rock is the jam of `[%arvo kernel %hashboard cold]`. `cold` is the cold state of the jets: the parts of the kernel
 //! that are registered for native code.

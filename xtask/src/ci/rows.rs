@@ -234,7 +234,11 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         name: "rustdoc",
-        commands: &["RUSTDOCFLAGS=-Dwarnings cargo doc --quiet --workspace --no-deps --all-features"],
+        commands: &[
+            "RUSTDOCFLAGS=-Dwarnings cargo doc --quiet --workspace --no-deps --all-features",
+            ".ci/doc-pages",
+        ],
+        files: &[".ci/doc-pages"],
         ..ROOT
     },
     // The lanes come late, because they keep all cores busy after the other workspace has finished.

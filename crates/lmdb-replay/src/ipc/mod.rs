@@ -1,4 +1,4 @@
-//! Urbit's inter-process protocol, between a king and a serf.
+//! Urbit's inter-process protocol, between a king and a serf. Needs the feature `ipc`.
 //!
 //! The king talks to the network and the user, and the serf runs the kernel. Each message is a noun, sent as a jam in a
 //! frame ([`newt`]). There are two versions:

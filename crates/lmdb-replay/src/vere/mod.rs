@@ -1,4 +1,4 @@
-//! The files of Urbit's runtime, Vere: piers with their epochs and META tables.
+//! The files of Urbit's runtime, Vere: piers with their epochs and META tables. Needs the default feature `vere`.
 //!
 //! This module supports disk versions 1 (one flat log, Vere 1.x to 2.12), 2 (an interrupted migration) and 3 (epochs,
 //! from Vere 3.0 on), and epoch versions 1 and 2. Of Vere's snapshots, which are images of its memory, it reads only
@@ -6,6 +6,7 @@
 
 mod directory_lock;
 mod event;
+mod example;
 mod finding;
 mod job;
 mod loss_record;

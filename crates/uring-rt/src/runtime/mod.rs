@@ -142,6 +142,13 @@ impl Runtime {
     }
 
     /// Returns a builder with the default settings.
+    ///
+    /// ```
+    /// use samestep_uring_rt::{DriverChoice, Runtime};
+    ///
+    /// let runtime = Runtime::builder().driver(DriverChoice::Threads).build()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn builder() -> RuntimeBuilder {
         RuntimeBuilder {
             driver: DriverChoice::default(),
@@ -168,6 +175,12 @@ impl Runtime {
     /// Runs the future `program` to its end, and returns its output. Meanwhile, the shard also runs all its tasks. When
     /// this returns, unfinished tasks pause until the next call.
     ///
+    /// ```
+    /// let runtime = samestep_uring_rt::Runtime::new()?;
+    /// assert_eq!(runtime.block_on(async { 6 * 7 }), 42);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Panics
     ///
     /// If another call of this method is running on the same runtime, or if the process was forked after the runtime
@@ -178,6 +191,15 @@ impl Runtime {
 
     /// Returns the providers for programs written against the provider traits. Paths are relative to `root`, and random
     /// numbers come from `seed`.
+    ///
+    /// ```
+    /// # use samestep_provider_traits::{Providers, TimeProvider};
+    /// # let dir = tempfile::tempdir()?;
+    /// let runtime = samestep_uring_rt::Runtime::new()?;
+    /// let world = runtime.providers(dir.path(), 1)?;
+    /// runtime.block_on(world.time().sleep(std::time::Duration::from_millis(1)));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

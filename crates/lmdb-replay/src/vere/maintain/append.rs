@@ -1,6 +1,7 @@
 //! Appending events to a pier.
 
 use crate::vere::event::StoredEvent;
+use crate::vere::example::example;
 use crate::vere::maintain::error::{MaintainError, Refusal};
 use crate::vere::maintain::versions::refuse_unknown;
 use crate::vere::pier::Pier;
@@ -37,6 +38,12 @@ impl<'p> Appender<'p> {
     ///
     /// To write the same transactions as Vere, pass the whole boot sequence in one call, and later at most 100 events
     /// per call.
+    #[doc = example!(
+        "let pier = Pier::open(&zod, Access::Write, ProcessIds::Honour)?;"
+        "# let jam = &boot;"
+        "let mut appender = Appender::open(&pier, WriteOptions::default())?;"
+        "assert_eq!(appender.append(&[StoredEvent { mug: 7, jam }])?, 2);"
+    )]
     ///
     /// # Errors
     ///

@@ -50,7 +50,8 @@ impl fmt::Display for Intercepted {
     }
 }
 
-/// The number of intercepted requests of one kind in a world, and the call sites that they came from.
+/// The number of intercepted requests of one kind in a world, and the call sites that they came from. Needs the
+/// feature `intercept`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct InterceptedCalls {
