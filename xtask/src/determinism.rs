@@ -7,10 +7,10 @@ mod sanitized;
 
 use std::error::Error;
 use std::ffi::OsString;
+use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
-use std::process::{self, Command, ExitCode, ExitStatus};
-use std::{fs, io};
+use std::process::{Command, ExitCode, ExitStatus};
 
 use crate::determinism::binaries::Binary;
 use crate::determinism::sanitized::Sanitizer;
@@ -40,54 +40,29 @@ fn run_lanes(args: &[OsString]) -> Result<ExitCode, Box<dyn Error>> {
     run_lanes_of(Profile::Dev, args)
 }
 
-/// Runs each binary as soon as it is built. Each passes the results to the next, and the last reports on all.
+/// Builds the binary that has the chosen lanes, and runs it.
 fn run_lanes_of(profile: Profile, args: &[OsString]) -> Result<ExitCode, Box<dyn Error>> {
     if args.first().is_some_and(|arg| arg == "--help" || arg == "-h") {
         print_line(format_args!("{OURS}\n"))?;
     }
-    let dir = profile.dir()?;
-    #[expect(clippy::disallowed_methods, reason = "two checks may run at the same time")]
-    let results = TemporaryFile(dir.join(format!("lane-results-{}.json", process::id())));
-    let chosen = binaries::choose(args);
-    for (index, (binary, args)) in chosen.iter().enumerate() {
-        let built = build(*binary, profile)?;
-        if !built.success() {
-            return Ok(exit_code(built));
-        }
-        let mut lanes = Command::new(dir.join(binary.name()));
-        lanes.arg0(COMMAND).env(COMMAND_KEY, COMMAND);
-        if *binary != Binary::Whole
-            && binaries::command(args).is_none()
-            && !args.contains(&"--partial".into())
-        {
-            lanes.arg("--partial");
-        }
-        if index > 0 {
-            lanes.arg("--results-from").arg(&results.0);
-        }
-        if index + 1 < chosen.len() {
-            lanes.arg("--results-to").arg(&results.0);
-        }
-        let ran = status(lanes.args(args))?;
-        if !ran.success() {
-            return Ok(exit_code(ran));
-        }
+    let binary = binaries::choose(args);
+    let built = build(binary, profile)?;
+    if !built.success() {
+        return Ok(exit_code(built));
     }
-    Ok(ExitCode::SUCCESS)
+    let mut lanes = Command::new(profile.dir()?.join(binary.name()));
+    lanes.arg0(COMMAND).env(COMMAND_KEY, COMMAND);
+    if binary != Binary::Whole && binaries::command(args).is_none() && !args.contains(&"--partial".into()) {
+        lanes.arg("--partial");
+    }
+    Ok(exit_code(status(lanes.args(args))?))
 }
 
-/// Builds one binary and its dependencies. Cargo takes their features from all selected packages, so with nearly the
-/// whole workspace selected, the binaries share the builds of their dependencies.
+/// Builds one binary and its dependencies. Cargo takes their features from all selected packages, so with the whole
+/// workspace selected, the binaries share the builds of their dependencies.
 fn build(binary: Binary, profile: Profile) -> Result<ExitStatus, Box<dyn Error>> {
-    // Standard output belongs to the lanes, because users pipe their transcripts.
-    eprintln!("building {}", binary.name());
     let mut command = cargo();
-    // The runner's default feature needs guest.
-    command.args(["build", "--workspace", "--exclude=samestep-lane-runner", "--bin", &binary.name()]);
-    if binary != Binary::Whole {
-        // These make wal depend on Raft.
-        command.args(["--exclude=samestep-lanes", "--exclude=samestep-replica"]);
-    }
+    command.args(["build", "--workspace", "--bin", &binary.name()]);
     if profile == Profile::Release {
         command.arg("--release");
     }
@@ -106,15 +81,6 @@ impl Profile {
         let mut own = std::env::current_exe()?;
         own.pop();
         Ok(own.with_file_name(if self == Self::Release { "release" } else { "debug" }))
-    }
-}
-
-/// A file that is removed on drop, if it exists.
-struct TemporaryFile(PathBuf);
-
-impl Drop for TemporaryFile {
-    fn drop(&mut self) {
-        let _ = fs::remove_file(&self.0);
     }
 }
 

@@ -12,7 +12,7 @@ pub(crate) fn package(owner: &str) -> String {
     format!("samestep-lanes-{owner}")
 }
 
-/// The crates with a binary, in the order in which they run. Each needs little that the earlier ones have not built.
+/// The crates whose lanes also have a binary of their own.
 pub(crate) const CRATES: [&str; 5] = ["wal", "emission", "lmdb", "sim", "uring"];
 /// Prefixes of the lanes that are named after one of these crates, but need Raft. Only the whole binary has them.
 pub(crate) const MIXED: &[&str] =

@@ -87,8 +87,7 @@
 //!
 //! # Features
 //!
-//! `check` is on by default. With it, `samestep-check` makes simulated runs, and names the member or section in which
-//! two tar, zip or ELF files differ. A lane binary does not use it, and builds faster without it.
+//! `check` builds the program `samestep-check`, which contains the simulator. A lane binary does not need it.
 //!
 //! # Limits
 //!

@@ -1,4 +1,4 @@
-//! Chooses the lane binaries for a command line, so that only the crates of the chosen lanes are built.
+//! Chooses the lane binary for a command line, so that the lanes of one crate need no build of the others.
 
 use std::ffi::OsString;
 
@@ -9,7 +9,7 @@ use crate::lanes::{CRATES, MIXED, owner, package};
 pub(super) enum Binary {
     /// The lanes of one crate, whose names begin with this word and a slash.
     OfCrate(&'static str),
-    /// All lanes. After other binaries, it runs those that are left, so that no lane can be missed.
+    /// All lanes.
     Whole,
 }
 
@@ -21,45 +21,29 @@ impl Binary {
         }
     }
 
-    /// Whether the binary is needed for `--lane filter`.
-    fn is_needed_for(self, filter: &str) -> bool {
-        let owner = owner(filter);
-        match self {
-            Self::OfCrate(name) => owner == Some(name),
-            Self::Whole => owner.is_none() || MIXED.iter().any(|mixed| mixed.starts_with(filter)),
-        }
+    /// The smallest binary that has all lanes of `--lane filter`.
+    fn of(filter: &str) -> Self {
+        let reaches_mixed = MIXED.iter().any(|mixed| mixed.starts_with(filter));
+        owner(filter).filter(|_| !reaches_mixed).map_or(Self::Whole, Self::OfCrate)
     }
 }
 
-/// The binaries to run for `args`, in order, each with its arguments.
-pub(super) fn choose(args: &[OsString]) -> Vec<(Binary, Vec<OsString>)> {
-    let alone = |binary| vec![(binary, args.to_vec())];
-    let has = |options: &[&str]| args.iter().any(|arg| options.contains(&option_name(arg)));
+/// The binary to run for `args`.
+pub(super) fn choose(args: &[OsString]) -> Binary {
     let command = command(args);
-    if command == Some("merge") || has(&["--help", "-h"]) {
-        return alone(Binary::OfCrate(CRATES[0]));
+    if command == Some("merge") || args.iter().any(|arg| arg == "--help" || arg == "-h") {
+        return Binary::OfCrate(CRATES[0]);
     }
-    let (mut filters, others) = split_filters(args);
+    let mut filters = filters(args);
     if command == Some("show") {
         filters.extend(args.get(1).map(|lane| lane.to_string_lossy().into_owned()));
     }
-    let binaries = CRATES.map(Binary::OfCrate).into_iter().chain([Binary::Whole]);
-    let needed: Vec<Binary> = binaries
-        .filter(|binary| filters.is_empty() || filters.iter().any(|filter| binary.is_needed_for(filter)))
-        .collect();
+    let mut needed: Vec<Binary> = filters.iter().map(|filter| Binary::of(filter)).collect();
+    needed.dedup();
     match needed[..] {
-        // `bisect` builds the same package at old commits, which have only this one.
-        _ if command == Some("bisect") => alone(Binary::Whole),
-        [binary] => alone(binary),
-        _ if command.is_some() || has(NEED_ONE_BINARY) => alone(Binary::Whole),
-        _ => {
-            let with_own_filters = |binary: Binary| {
-                let own = filters.iter().filter(|filter| binary.is_needed_for(filter));
-                let own = own.map(|filter| OsString::from(format!("--lane={filter}")));
-                (binary, own.chain(others.iter().cloned()).collect())
-            };
-            needed.into_iter().map(with_own_filters).collect()
-        }
+        // `bisect` builds the same package at old commits, which have only the whole binary.
+        [binary] if command != Some("bisect") => binary,
+        _ => Binary::Whole,
     }
 }
 
@@ -68,84 +52,54 @@ pub(super) fn command(args: &[OsString]) -> Option<&str> {
     args.first()?.to_str().filter(|word| !word.starts_with('-'))
 }
 
-/// The argument without its value, if it has the form `--name=value`.
-fn option_name(arg: &OsString) -> &str {
-    arg.to_str().and_then(|arg| arg.split('=').next()).unwrap_or_default()
-}
-
-/// The values of `--lane`, and all other arguments.
-fn split_filters(args: &[OsString]) -> (Vec<String>, Vec<OsString>) {
+/// The values of `--lane`.
+fn filters(args: &[OsString]) -> Vec<String> {
     let mut filters = Vec::new();
-    let mut others = Vec::new();
-    let mut args = args.iter();
+    let mut args = args.iter().map(|arg| arg.to_string_lossy());
     while let Some(arg) = args.next() {
-        if let Some(filter) = arg.to_string_lossy().strip_prefix("--lane=") {
-            filters.push(filter.to_owned());
-        } else if arg == "--lane"
-            && let Some(filter) = args.next()
-        {
-            filters.push(filter.to_string_lossy().into_owned());
+        if arg == "--lane" {
+            filters.extend(args.next().map(String::from));
         } else {
-            others.push(arg.clone());
+            filters.extend(arg.strip_prefix("--lane=").map(String::from));
         }
     }
-    (filters, others)
+    filters
 }
-
-/// With these options, a binary cannot pass its results to the next.
-const NEED_ONE_BINARY: &[&str] =
-    &["--asan", "--builds", "--failed", "--list", "--race", "--show", "--worker"];
 
 #[cfg(test)]
 mod tests {
-    use std::ffi::{OsStr, OsString};
+    use std::ffi::OsString;
     use std::path::Path;
 
     use super::{Binary, CRATES, choose};
     use crate::workspace::root;
 
-    fn chosen(line: &str) -> String {
-        let args: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
-        let render = |(binary, args): (Binary, Vec<OsString>)| {
-            let name = binary.name().replace("samestep-lanes-", "").replace("samestep-lanes", "whole");
-            format!("{name}({})", args.join(OsStr::new(" ")).display())
-        };
-        choose(&args).into_iter().map(render).collect::<Vec<_>>().join(" ")
-    }
-
     #[test]
-    fn each_binary_gets_its_own_lanes() {
-        for (line, expected) in [
-            ("", "wal() emission() lmdb() sim() uring() whole()"),
-            ("--lane sim/ --bless --lane=wal/a", "wal(--lane=wal/a --bless) sim(--lane=sim/ --bless)"),
-            ("--lane emission/", "emission(--lane=emission/) whole(--lane=emission/)"),
-            ("--lane no/such --lane wal/", "wal(--lane=wal/) whole(--lane=no/such)"),
-        ] {
-            assert_eq!(chosen(line), expected);
-        }
-    }
-
-    #[test]
-    fn one_binary_gets_the_line_unchanged() {
+    fn the_smallest_binary_with_all_chosen_lanes_runs() {
+        let (whole, of) = (Binary::Whole, Binary::OfCrate);
         for (line, binary) in [
-            ("--lane wal/ --iterations 2", "wal"),
-            ("--race --lane=wal/a --lane wal/b", "wal"),
-            ("--lane emission/crash-points", "emission"),
-            ("--lane emission/raft-simulated", "whole"),
-            ("--lane guest/shop", "whole"),
-            ("--lane wal", "whole"),
-            ("--lane wal/ --lane sim/ --worker=other", "whole"),
-            ("--list", "whole"),
-            ("--failed", "whole"),
-            ("--help", "wal"),
-            ("merge 1.json 2.json", "wal"),
-            ("show lmdb/replay --seed 2", "lmdb"),
-            ("show --seed 2 lmdb/replay", "whole"),
-            ("soak --for 1s", "whole"),
-            ("soak --for 1s --lane sim/", "sim"),
-            ("bisect --good v1 --lane wal/a", "whole"),
+            ("", whole),
+            ("--lane wal/ --iterations 2", of("wal")),
+            ("--race --lane=wal/a --lane wal/b", of("wal")),
+            ("--lane sim/ --bless --lane=wal/a", whole),
+            ("--lane no/such --lane wal/", whole),
+            ("--lane emission/", whole),
+            ("--lane emission/crash-points", of("emission")),
+            ("--lane emission/raft-simulated", whole),
+            ("--lane guest/shop", whole),
+            ("--lane wal", whole),
+            ("--list", whole),
+            ("--failed", whole),
+            ("--help", of("wal")),
+            ("merge 1.json 2.json", of("wal")),
+            ("show lmdb/replay --seed 2", of("lmdb")),
+            ("show --seed 2 lmdb/replay", whole),
+            ("soak --for 1s", whole),
+            ("soak --for 1s --lane sim/", of("sim")),
+            ("bisect --good v1 --lane wal/a", whole),
         ] {
-            assert_eq!(chosen(line), format!("{binary}({line})"));
+            let args: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
+            assert_eq!(choose(&args), binary, "{line}");
         }
     }
 
@@ -167,7 +121,7 @@ mod tests {
                 let lane = line.split(' ').next().unwrap();
                 assert_eq!(
                     source.contains(&format!("\"{lane}\"")),
-                    Binary::OfCrate(name).is_needed_for(lane),
+                    Binary::of(lane) == Binary::OfCrate(name),
                     "{lane}"
                 );
             }

@@ -8,7 +8,6 @@ use samestep_replay_traits::Seed;
 
 use crate::build::bisect::BisectArgs;
 use crate::build::sanitizer::Sanitizer;
-use crate::cli::series::SeriesArgs;
 use crate::command::guard::PROBE_COMMAND;
 use crate::plan::factor::Override;
 use crate::plan::shard::Shard;
@@ -136,8 +135,9 @@ pub(crate) struct RunArgs {
     /// List the lanes, one per line, with a description
     #[arg(long, conflicts_with_all = ["bless", "variations", "iterations"])]
     pub(crate) list: bool,
-    #[command(flatten)]
-    pub(crate) series: SeriesArgs,
+    /// This binary has only some of the lanes in the lock file: do not fail for the others
+    #[arg(long)]
+    pub(crate) partial: bool,
 }
 
 /// Other ways to build the lanes. The last of these options wins.

@@ -21,7 +21,6 @@ use crate::cli::keep::{keep, keep_dir, read_failed, write_failed};
 use crate::cli::missing;
 use crate::cli::modes::command;
 use crate::cli::progress::Progress;
-use crate::cli::series::Results;
 use crate::files::lock::Lock;
 use crate::files::lock_file::{LockFile, Purpose};
 use crate::plan::capabilities::Capabilities;
@@ -134,8 +133,7 @@ pub(crate) fn compare(
     setup: Setup<'_>,
 ) -> Result<CheckOutcome, Box<dyn Error>> {
     let started = Instant::now();
-    let Setup { spawner, lock_file, missing_entry, mut missing_lanes, keep, command, subject, inspector } =
-        setup;
+    let Setup { spawner, lock_file, missing_entry, missing_lanes, keep, command, subject, inspector } = setup;
     if let Some(iteration) = args.show {
         return show_iteration(&lanes, iteration, args, &spawner, &lock_file);
     }
@@ -143,8 +141,6 @@ pub(crate) fn compare(
     if args.variations.is_empty() {
         add_canary(&mut lanes);
     }
-    let mut results = args.series.read()?;
-    lanes.retain(|lane| !results.has(lane.name()));
     let skips = required_skips()?;
     let iteration_count = args.iterations.unwrap_or(ITERATIONS);
     let iterations = match args.shard {
@@ -190,27 +186,17 @@ pub(crate) fn compare(
     judge.progress.finish();
 
     let Judge { mut lanes, setting, keep, .. } = judge;
-    missing_lanes.retain(|lane| !results.has(&lane.name));
     for lane in missing_lanes {
         let report = report_on(&lane, skips, None);
         print(&report.render(&setting));
         lanes.push((lane, report));
     }
-    let earlier = results.lanes.drain(..).map(|lane| {
-        let report = report_on(&lane, skips, keep.as_deref());
-        (lane, report)
-    });
-    let (lanes, reports) = in_order_of_names(earlier.chain(lanes).collect());
+    let (lanes, reports) = in_order_of_names(lanes);
     if let Some(keep) = &keep {
         write_failed(keep, &reports, args.variations.is_empty());
     }
     driven?;
-    let wall_ns =
-        u64::try_from(started.elapsed().as_nanos()).unwrap_or(u64::MAX).saturating_add(results.wall_ns);
-    if let Some(path) = &args.series.later {
-        Results { lanes, wall_ns }.write(path)?;
-        return Ok(CheckOutcome::Passed);
-    }
+    let wall_ns = u64::try_from(started.elapsed().as_nanos()).unwrap_or(u64::MAX);
     let mut repeated = args.variations.clone();
     repeated.sort_unstable();
     let simulation = lanes.iter().find_map(|lane| lane.tally.simulation());
@@ -483,12 +469,11 @@ fn print_notes(lock_file: &LockFile, args: &RunArgs) {
         read("/proc/sys/kernel/randomize_va_space").as_deref(),
         read("/proc/self/personality").as_deref(),
     );
-    let is_first = args.series.earlier.is_none();
-    if let Some(note) = layout.filter(|_| is_first) {
+    if let Some(note) = layout {
         eprintln!("{note}");
     }
     let path = lock_file.path().display();
-    if lock_file.lock().is_none() && is_first && !args.bless {
+    if lock_file.lock().is_none() && !args.bless {
         eprintln!("note: there is no lock file {path}: run with `--bless` to write it");
     }
 }
@@ -509,10 +494,8 @@ fn print_long_lanes(suite: &Suite<'_>, lanes: &[&dyn Lane], args: &RunArgs) -> R
     if args.failed || scope()? == Scope::All {
         return Ok(());
     }
-    let earlier = args.series.read()?;
     let long = lanes.iter().filter(|lane| suite.is_long(**lane)).map(|lane| lane.name());
-    let unnamed: Vec<&str> =
-        long.filter(|name| !earlier.has(name) && !args.lanes.iter().any(|filter| filter == name)).collect();
+    let unnamed: Vec<&str> = long.filter(|name| !args.lanes.iter().any(|filter| filter == name)).collect();
     if !unnamed.is_empty() {
         eprintln!("note: --lane also selects long lanes, which --short leaves out: {}", unnamed.join(", "));
     }

@@ -11,7 +11,7 @@ use crate::verdict::{Locked, Skips, Tally};
 /// The missing lanes that `args` would select.
 pub(super) fn find(lock: Option<&Lock>, suite: &Suite<'_>, args: &RunArgs) -> Vec<LaneRecord> {
     let Some(lock) = lock else { return Vec::new() };
-    if args.series.partial || args.failed || !args.variations.is_empty() {
+    if args.partial || args.failed || !args.variations.is_empty() {
         return Vec::new();
     }
     let record = |name: &str| {

@@ -7,6 +7,5 @@ mod keep;
 mod missing;
 pub(crate) mod modes;
 pub(crate) mod progress;
-mod series;
 pub(crate) mod soak;
 pub(crate) mod soak_count;

@@ -37,7 +37,7 @@ fn diffoscope_gets_both_versions() {
 }
 
 #[test]
-#[cfg(all(feature = "check", target_os = "linux"))]
+#[cfg(target_os = "linux")]
 fn tar_member_is_named() {
     let tar = "tar --mtime=@0 -c";
     for (script, line) in [
@@ -57,7 +57,6 @@ fn tar_member_is_named() {
 }
 
 #[test]
-#[cfg(feature = "check")]
 fn zip_member_is_named() {
     let project = Project::repository("echo 1 >x; echo 1 >y");
     let archive = "git archive --format=zip HEAD";
@@ -67,7 +66,7 @@ fn zip_member_is_named() {
 }
 
 #[test]
-#[cfg(all(feature = "check", target_os = "linux"))]
+#[cfg(target_os = "linux")]
 fn elf_section_is_named() {
     let project = Project::after(
         r##"for name in a b; do

@@ -12,6 +12,6 @@ mod copies;
 mod limits;
 mod originals;
 mod products;
-#[cfg(all(feature = "check", target_os = "linux"))]
+#[cfg(target_os = "linux")]
 mod simulated;
 mod written;

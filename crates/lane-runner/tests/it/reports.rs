@@ -146,24 +146,3 @@ fn incomplete_or_mismatched_shards_are_not_merged() {
     ran.check(2, &[]);
     assert!(ran.stderr.contains("each shard needs at least 2"), "{ran}");
 }
-
-/// The xtask of this workspace makes one check of several binaries.
-#[test]
-fn the_last_binary_of_a_series_reports_on_all_lanes() {
-    let workspace = Workspace::new();
-    let first =
-        workspace.run("--lane planted/local-time --iterations 4 --report r.json --bless --results-to 1");
-    first.check(0, &["FAILED   planted/local-time", "caught   canary/hash-order"]);
-    assert!(!workspace.path().join("r.json").exists());
-    let last = workspace.run("--lane control/ --iterations 4 --report r.json --bless --results-from 1");
-    last.check(1, &["1 passed, 1 failed", "was NOT written"]);
-    assert!(!last.stdout.contains("caught   canary"), "the canary must run once: {last}");
-    assert_eq!(json(&workspace.path().join("r.json"))["lanes"].as_array().unwrap().len(), 3);
-
-    workspace.run("--lane unruly/chatty --iterations 2 --bless --results-to 2").check(0, &[]);
-    workspace.run("--lane control/ --iterations 2 --bless --results-from 2").check(0, &["2 passed"]);
-    let lock = fs::read_to_string(workspace.path().join("determinism.lock")).unwrap();
-    assert!(lock.contains("\nunruly/chatty ") && lock.contains("\ncontrol/"), "{lock}");
-
-    workspace.run("--lane control/ --iterations 2 --results-from missing").check(2, &[]);
-}

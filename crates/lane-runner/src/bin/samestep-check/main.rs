@@ -4,13 +4,13 @@
 
 #![forbid(unsafe_code)]
 
-#[cfg(all(feature = "check", target_os = "linux"))]
+#[cfg(target_os = "linux")]
 mod node;
 
 use std::env;
 use std::process::ExitCode;
 
-#[cfg(all(feature = "check", target_os = "linux"))]
+#[cfg(target_os = "linux")]
 use node::run;
 use samestep_lane_runner::NodeRequest;
 
@@ -21,7 +21,7 @@ fn main() -> ExitCode {
     request.answer(run(&request, &words))
 }
 
-#[cfg(not(all(feature = "check", target_os = "linux")))]
+#[cfg(not(target_os = "linux"))]
 fn run(_: &NodeRequest, _: &[std::ffi::OsString]) -> Result<u8, String> {
-    Err("they need Linux, and `samestep-check` with its default features".to_owned())
+    Err("they need Linux".to_owned())
 }
