@@ -131,7 +131,7 @@ fn a_prune_leaves_no_file_of_its_segments() {
         let files = world.storage().list("log".as_ref()).await.unwrap();
         let mut names: Vec<_> = files.iter().map(|file| file.name.to_str().unwrap()).collect();
         names.sort_unstable();
-        assert_eq!(names, ["LOCK", "seg-00000000000000000002.wal", "wal.meta"]);
+        assert_eq!(names, ["LOCK", "seg-00000000000000000002.wal", "wal.meta", "wal.reserve"]);
     });
 }
 

@@ -162,6 +162,7 @@ fn all_settings_are_read() {
             spare: vec!["a".into()],
             without: vec![pause],
             power_cuts: Some(2),
+            survives: 0,
         },
         duration: Some(Duration::from_secs(3600)),
         short_runs: None,
