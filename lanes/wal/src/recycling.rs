@@ -1,7 +1,6 @@
 //! A log that rotates and prunes all the time.
 
 use std::fs::{self, File};
-use std::os::unix::fs::MetadataExt;
 
 use samestep_lanes_scenario::Scenario;
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
@@ -20,9 +19,8 @@ pub(crate) const RECYCLING: Scenario = Scenario {
 fn recycling(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
     let dir = context.scratch().join("log");
     let (mut wal, _) = Wal::open(&dir, rotating_every(3))?;
-    // While it is open, no other file gets its number.
-    let first = File::open(dir.join("seg-00000000000000000001.wal"))?;
-    let number = first.metadata()?.ino();
+    // Without leases, a log reuses no file, and its transcript is the same.
+    let can_reuse = samestep_os_files::is_exclusive(&File::create(context.scratch().join("probe"))?);
     let mut reuses = 0;
     for index in 1..=20_u64 {
         let mut payload = vec![0xa5; 2500];
@@ -33,8 +31,13 @@ fn recycling(context: &LaneContext, transcript: &mut Transcript) -> Result<(), L
         fs::create_dir(&killed)?;
         for name in names(&dir)? {
             fs::copy(dir.join(&name), killed.join(&name))?;
-            let is_later_segment = index > 6 && name.starts_with("seg-");
-            reuses += u32::from(is_later_segment && fs::metadata(dir.join(&name))?.ino() == number);
+        }
+        // The newest segment has one record now, so any further payload is stale.
+        let newest = names(&dir)?.into_iter().filter(|name| name.starts_with("seg-")).max();
+        if let Some(name) = newest.filter(|_| index % 3 == 1) {
+            let bytes = fs::read(killed.join(name))?;
+            reuses +=
+                u32::from(bytes.windows(2).filter(|pair| *pair == [0xa5; 2]).count() > payload.len() + 100);
         }
         let (recovered, report) = Wal::open(&killed, rotating_every(3))?;
         if recovered.next_index() != wal.next_index() || recovered.read(Index::new(index))?.payload != payload
@@ -43,8 +46,8 @@ fn recycling(context: &LaneContext, transcript: &mut Transcript) -> Result<(), L
         }
         transcript.event(&Event::new("kill").field("after", index).field("dropped", report.dropped_bytes));
     }
-    if reuses == 0 {
-        return Err(LaneError::failed("no segment has reused the first file"));
+    if can_reuse && reuses == 0 {
+        return Err(LaneError::failed("no segment has reused a pruned file"));
     }
     record_contents(&mut wal, transcript)?;
     wal.close()?;
