@@ -172,8 +172,9 @@ fn is_short(value: &str) -> bool {
 
 /// Most shorter values are also ordinary words of a message.
 pub(crate) const CHARS_MIN: usize = 12;
-/// Cargo, CI systems and sim set these variables to the names of packages, tests, branches and jobs, which reports need.
-const OF_TOOLS: [&str; 8] = ["CARGO_", "NEXTEST_", "RUST_", "RUSTUP_", "SIM_", "CI_", "GITHUB_", "RUNNER_"];
+/// Cargo, CI systems and Samestep set these variables to the names of packages, tests, branches and jobs, which reports need.
+const OF_TOOLS: [&str; 9] =
+    ["CARGO_", "NEXTEST_", "RUST_", "RUSTUP_", "SAMESTEP_", "SIM_", "CI_", "GITHUB_", "RUNNER_"];
 /// The words in the names of values that look random, and that everybody may know.
 const PUBLIC_IDS: [&str; 6] = ["SHA", "COMMIT", "REVISION", "REF", "BRANCH", "RUN"];
 const DIGITS_MIN: usize = 4;
@@ -196,6 +197,7 @@ mod tests {
             ("GITHUB_REF_NAME", "dependabot/npm_and_yarn/h2o2x1y9-1.2.3", false, false),
             ("CI_COMMIT_MESSAGE", "fix: test_pull_request\n\nIt was flaky", false, false),
             ("CARGO_PKG_NAME", "samestep-secrets", false, false),
+            ("SAMESTEP_COMMAND", "cargo xtask determinism", false, false),
             ("SIM_REPLAY", "7@9f86d081884c7d65", false, false),
             ("JOB_NAME", "integration-tests", true, false),
             ("SUITE", "TestPullRequestHandler2", true, false),

@@ -18,7 +18,7 @@ pub(super) struct Node {
     directory: Directory<MemoryStorageProvider>,
     /// The snapshots that have arrived, and are not on the disk yet.
     received: Vec<Message>,
-    /// That of the last term in which this node has served.
+    /// The relay of the last term in which this node has served.
     relay: Option<Relay>,
 }
 

@@ -31,7 +31,7 @@ pub(in crate::crash) enum Harm {
     Failure,
     WrongContents,
     LostContents,
-    /// That of a further state with a known cause, which has had no next run.
+    /// The harm of a further state with a known cause, which has had no next run.
     Unknown,
 }
 

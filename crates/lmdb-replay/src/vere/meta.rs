@@ -2,6 +2,8 @@
 //!
 //! Keys are plain strings. Values are little-endian numbers without trailing zero bytes, so zero is an empty value.
 
+pub(super) mod ship_name;
+
 use samestep_lmdb_log::ReadAt;
 use samestep_lmdb_log::ReadError;
 use samestep_lmdb_log::{DataFile, Pair};

@@ -16,7 +16,7 @@ use crate::machine::{Events, Machine};
 /// The entries that are committed, and not applied yet.
 pub(super) struct Committed<R> {
     applying: Option<Applying<R>>,
-    /// Those of `applying`.
+    /// The events of `applying`.
     events: Events,
     entries: VecDeque<Entry>,
     bytes: usize,

@@ -76,7 +76,7 @@ pub struct Core<M: Machine, S: StorageProvider> {
 /// The content of a directory.
 pub(crate) struct Recovered<M, S: StorageProvider> {
     pub(crate) store: Store<S>,
-    /// That of the store's snapshot, whose file has `snapshot_bytes`.
+    /// The state of the store's snapshot, whose file has `snapshot_bytes`.
     pub(crate) state: State<M>,
     pub(crate) snapshot_bytes: u64,
     /// An entry of the store that is known to be committed.

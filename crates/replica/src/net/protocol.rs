@@ -74,7 +74,7 @@ pub(crate) enum Response {
 pub(crate) struct Introduction {
     pub(crate) identity: Identity,
     pub(crate) founders: Vec<(u64, String)>,
-    /// That of the node's machine.
+    /// The version of the node's machine.
     pub(crate) version: u32,
     /// Whether the node has a state to restore.
     pub(crate) restores: bool,

@@ -27,7 +27,7 @@ pub(super) struct Late {
     fences: BTreeMap<InodeId, SimTime>,
     /// The direct writes of killed processes that are still in flight.
     writes: Vec<LateWrite>,
-    /// Those of the process that is going down.
+    /// The direct writes of the process that is going down.
     interrupted: Vec<LateWrite>,
 }
 

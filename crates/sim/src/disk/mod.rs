@@ -22,7 +22,6 @@ pub(crate) mod fault_budget;
 mod faults;
 mod journal;
 mod late;
-pub(crate) mod medium;
 mod operation;
 mod perform;
 mod read;

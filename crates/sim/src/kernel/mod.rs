@@ -14,7 +14,6 @@ pub(crate) mod task_waker;
 pub(crate) mod test_event;
 pub(crate) mod time;
 pub(crate) mod trace;
-pub(crate) mod trace_checkpoints;
 pub(crate) mod triggers;
 pub(crate) mod wait_sites;
 

@@ -3,6 +3,8 @@
 //! The hash is the run's identity: two runs of one seed are the same if and only if their hashes are equal. It
 //! covers the time, node, task, kind and contents of each event, and the number of decisions made before it.
 
+pub(crate) mod checkpoints;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
@@ -11,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::kernel::NodeId;
 use crate::kernel::time::SimTime;
-use crate::kernel::trace_checkpoints::TraceCheckpoints;
+use crate::kernel::trace::checkpoints::TraceCheckpoints;
 use crate::kernel::wait_sites::{WaitSite, WaitSites};
 
 /// Identifies a task of a run. Tasks are numbered from 0 in the order in which they started.

@@ -22,7 +22,8 @@ const SECRETS: [&str; 3] = ["tulip-harbour", "hunter2", "from-the-dotenv"];
 fn no_file_has_a_secret() {
     if let Ok(kind) = env::var(KIND) {
         let check = Check::new().seeds(2).without_process().regressions("regressions.txt");
-        return check.run(|test| define(test, &kind));
+        check.run(|test| define(test, &kind));
+        panic!("the planted failure was missed");
     }
     for kind in ["error", "panic", "check", "setup"] {
         let directory = tempfile::tempdir().unwrap();

@@ -34,7 +34,6 @@ mod removals;
 mod reserve;
 mod retention;
 mod rotation;
-mod spans;
 mod stage;
 mod undo;
 

@@ -1,5 +1,7 @@
 //! Reads a range of entries, without I/O.
 
+mod spans;
+
 use std::ops::Range;
 
 use bytes::BytesMut;

@@ -118,6 +118,7 @@ fn the_last_bytes_of_a_program_arrive_despite_its_restart() {
     assert_quiet(&search(16).report(|test| {
         let shop = test.node("shop", 1, |node| samestep_guest::run(node.providers(), answer_and_fail));
         let _shop = shop.restarts(Duration::from_secs(1));
+        test.known("exited with code 1");
         test.client("customer", |node| async move {
             node.sleep(Duration::from_secs(1)).await;
             let stream = node.connect("shop:80").await?;

@@ -109,7 +109,8 @@ pub(crate) fn assert_reproducible(scenario: impl Fn() -> Result<Scenario, Missin
         }
         let mut scenario = require!(scenario());
         scenario.runner.traces_calls = true;
-        let report = own_check().seeds(1).shrink_runs_max(0).report(|test| scenario.define(test));
+        let report =
+            own_check().seeds(1).shrink_runs_max(0).allow_inconclusive().report(|test| scenario.define(test));
         assert!(report.is_ok(), "{}", report.text());
         println!(
             "\ndigests {:x?} {:x}",

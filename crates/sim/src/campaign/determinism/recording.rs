@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::campaign::replay_line::Replay;
 use crate::failure::Divergence;
 use crate::kernel::time::SimTime;
+use crate::kernel::trace::checkpoints::TraceCheckpoints;
 use crate::kernel::trace::{Payloads, TraceEvent, Traced};
-use crate::kernel::trace_checkpoints::TraceCheckpoints;
 use crate::run::RunReport;
 use crate::run::request::Outcome;
 

@@ -3,7 +3,6 @@
 pub(super) mod availability;
 pub(super) mod branches;
 mod code_sites;
-mod combinations;
 mod explain;
 pub(crate) mod outlines;
 mod parked;

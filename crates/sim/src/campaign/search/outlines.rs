@@ -3,9 +3,11 @@
 //! Most bugs need only one fault at the right moment, and a short run has that at a fraction of the cost. Others need a
 //! long history or a timeout.
 
+mod combinations;
+
 use std::time::Duration;
 
-use crate::campaign::search::combinations::Combinations;
+use crate::campaign::search::outlines::combinations::Combinations;
 use crate::campaign::search::points::Points;
 use crate::campaign::search::work::WorkSummary;
 use crate::kernel::progress::Work;

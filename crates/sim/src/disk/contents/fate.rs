@@ -6,7 +6,7 @@ use std::ops::Range;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Cached, Contents, to_index};
-use crate::disk::medium::CHUNK_BYTES;
+use crate::disk::contents::medium::CHUNK_BYTES;
 
 /// A *unit* survives or is lost as a whole. It is a page on ext4, and otherwise a sector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

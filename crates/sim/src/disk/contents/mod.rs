@@ -1,6 +1,7 @@
 //! The bytes of one file: the medium, and a cache of sectors that were written but not synced.
 
 mod fate;
+mod medium;
 mod range_set;
 mod undo;
 mod writeback;
@@ -11,7 +12,7 @@ use std::sync::OnceLock;
 
 use serde::{Deserialize, Serialize};
 
-use crate::disk::medium::{CHUNK_BYTES, Media};
+use crate::disk::contents::medium::{CHUNK_BYTES, Media};
 
 pub(super) use fate::Fate;
 pub(super) use range_set::RangeSet;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::{BufferPool, Cached, Contents, RangeSet};
-use crate::disk::medium::Media;
+use crate::disk::contents::medium::Media;
 
 /// A change of a file, with the state before it.
 #[derive(Clone, Debug)]

@@ -14,7 +14,7 @@ use crate::sys::ring::sqe::Opcode;
 #[derive(Default)]
 pub(super) struct Fences {
     held: Vec<Arc<Fence>>,
-    /// Those of dropped locks, each with the operations that it waits for.
+    /// The fences of dropped locks, each with the operations that it waits for.
     pub(super) released: Vec<(Arc<Fence>, Vec<Key>)>,
 }
 

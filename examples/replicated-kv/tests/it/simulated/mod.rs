@@ -59,7 +59,9 @@ fn define(test: &mut Test, chaos: Chaos) {
 fn add_servers(test: &mut Test) -> Invariants {
     let invariants = Invariants::default();
     let shared = invariants.clone();
-    test.node("kv", 4, move |node| server(node, shared.clone())).restarts(Duration::from_millis(500)).survives(1);
+    test.node("kv", 4, move |node| server(node, shared.clone()))
+        .restarts(Duration::from_millis(500))
+        .survives(1);
     invariants
 }
 

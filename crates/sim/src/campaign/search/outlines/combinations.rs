@@ -1,6 +1,6 @@
 //! Walks through the combinations of the values that a Compose file varies.
 
-use super::branches::index;
+use crate::campaign::search::branches::index;
 use crate::random::choice::Tape;
 use crate::random::setup_sites::{SETTINGS, key};
 use crate::random::stream::Stream;
