@@ -19,8 +19,8 @@ pub(super) struct Persistence {
     flushing: Option<Flush>,
     next_flush: Option<Flush>,
     is_fetching: bool,
-    /// The number of the log's syncs, and the tick since which the flush has waited for the next one.
-    syncs: u64,
+    /// The number of the log's operations, and the tick since which the flush has waited for the next one.
+    operations: u64,
     synced_at: u64,
     /// The duration of the last sync, up to two election timeouts.
     pub(super) sync_ticks: u64,
@@ -43,7 +43,7 @@ impl Persistence {
             flushing: None,
             next_flush: None,
             is_fetching: false,
-            syncs: 0,
+            operations: 0,
             synced_at: 0,
             sync_ticks: 0,
         }
@@ -136,18 +136,17 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     }
 
     /// After this time, a leader hands over, and a follower ignores its peers. A disk that is always slow gets more
-    /// time, because a new segment needs several syncs.
+    /// time, because the zeros of a new segment take longer than a sync.
     pub(crate) fn is_disk_stalled(&self) -> bool {
         let own = &self.persistence;
         self.is_flushing() && self.ticks > own.synced_at + 4 * TIMEOUT + 8 * own.sync_ticks
     }
 
-    /// A large flush is no stall while its syncs complete.
+    /// A flush is no stall while its operations complete. A new segment needs about a dozen syncs.
     pub(super) fn watch_disk(&mut self) {
         if self.is_flushing() {
-            let (own, syncs) =
-                (&mut self.persistence, self.raw.store().log().metrics().sync_latency_ns.count());
-            if std::mem::replace(&mut own.syncs, syncs) != syncs {
+            let (own, operations) = (&mut self.persistence, self.raw.store().log().metrics().operations);
+            if std::mem::replace(&mut own.operations, operations) != operations {
                 own.synced_at = self.ticks;
             }
         }

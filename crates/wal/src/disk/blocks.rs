@@ -40,13 +40,12 @@ pub(super) fn parts(range: Range<u64>, part_bytes: u64) -> impl Iterator<Item = 
     range.step_by(to_usize(part_bytes)).map(move |offset| (offset, to_usize(part_bytes.min(end - offset))))
 }
 
-/// Makes `zeros` a buffer with [`ZEROS_BYTES`] at an aligned address, and returns their position. They are never
-/// written, so they usually need no memory.
-pub(super) fn aligned_zeros(zeros: &mut Vec<u8>) -> usize {
-    if zeros.is_empty() {
-        *zeros = vec![0; to_usize(ZEROS_BYTES) + BLOCK_BYTES];
-    }
-    zeros.as_ptr().addr().wrapping_neg() % BLOCK_BYTES
+/// A buffer with the zeros for each write to `range`, and their aligned position in it. They are never written, so they
+/// usually need no memory.
+pub(super) fn aligned_zeros(range: &Range<u64>) -> (Vec<u8>, usize) {
+    let zeros = vec![0; to_usize(ZEROS_BYTES.min(range.end - range.start)) + BLOCK_BYTES];
+    let first = zeros.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
+    (zeros, first)
 }
 
 /// Fails if the disk with `space` is too full to keep a pruned file of `len` bytes beside `kept` others.
@@ -63,8 +62,8 @@ pub(super) fn check_unused(file: &Metadata, is_exclusive: bool) -> io::Result<()
     if is_unused { Ok(()) } else { Err(io::ErrorKind::ResourceBusy.into()) }
 }
 
-/// Maximum size of one write of zeros.
-pub(super) const ZEROS_BYTES: u64 = 1 << 20;
+/// Maximum size of one write of zeros. It is large, because each direct write includes a sync.
+pub(super) const ZEROS_BYTES: u64 = 16 << 20;
 
 #[cfg(test)]
 mod tests {

@@ -34,8 +34,6 @@ pub(crate) struct ProviderDisk<S: StorageProvider> {
     is_read_only: bool,
     /// The log may be created, so the directory may be empty.
     may_create: bool,
-    /// The source of direct writes of zeros.
-    zeros: Vec<u8>,
     /// The provider has no direct I/O here.
     refuses_direct: bool,
 }
@@ -69,7 +67,6 @@ impl<S: StorageProvider> ProviderDisk<S> {
             owner,
             is_read_only: false,
             may_create: false,
-            zeros: Vec::new(),
             refuses_direct: false,
         }
     }

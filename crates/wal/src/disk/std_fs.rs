@@ -45,8 +45,6 @@ pub struct StdDisk {
     created: usize,
     /// The log may be created, so the directory may be empty.
     may_create: bool,
-    /// The source of direct writes of zeros.
-    zeros: Vec<u8>,
 }
 
 /// The state that a handle shares with its readers.
@@ -102,7 +100,6 @@ impl StdDisk {
             is_reader,
             created: 0,
             may_create: false,
-            zeros: Vec::new(),
         }
     }
 

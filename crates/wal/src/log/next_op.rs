@@ -107,6 +107,7 @@ impl Log {
         outcome: io::Result<u64>,
     ) -> Result<(), Failure> {
         let in_flight = self.in_flight.take().expect("`handle_completion` needs an operation in flight");
+        self.metrics.operations += 1;
         if in_flight == InFlight::Spare {
             self.handle_spare_completion(&outcome);
             return Ok(());

@@ -40,11 +40,10 @@ impl<S: StorageProvider> ProviderDisk<S> {
 
     /// Cached pages would slow down the direct writes of records, so whole blocks of zeros are written directly too.
     pub(super) async fn fill_zeros(&mut self, file: FileName, range: Range<u64>) -> io::Result<()> {
-        let (first, [before, blocks, after]) = (aligned_zeros(&mut self.zeros), split(range.clone()));
+        let ((mut zeros, first), [before, blocks, after]) = (aligned_zeros(&range), split(range.clone()));
         for (offset, len) in [before, blocks, after].into_iter().flat_map(|part| parts(part, ZEROS_BYTES)) {
-            let zeros = std::mem::take(&mut self.zeros);
             let written;
-            (written, self.zeros) = self.write(file, offset, zeros, first..first + len).await;
+            (written, zeros) = self.write(file, offset, zeros, first..first + len).await;
             written?;
         }
         if let Some(Handle { role: Role::Checked(_, check), .. }) = self.files.get_mut(&file) {

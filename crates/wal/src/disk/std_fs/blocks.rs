@@ -40,8 +40,7 @@ impl StdDisk {
 
     /// Cached pages would slow down the direct writes of records, so whole blocks of zeros are written directly too.
     pub(super) fn fill_zeros(&mut self, file: FileName, range: Range<u64>) -> io::Result<()> {
-        let mut zeros = std::mem::take(&mut self.zeros);
-        let (first, [before, blocks, after]) = (aligned_zeros(&mut zeros), split(range.clone()));
+        let ((zeros, first), [before, blocks, after]) = (aligned_zeros(&range), split(range.clone()));
         self.write_zeros(file, before)?;
         for (offset, len) in parts(blocks.clone(), ZEROS_BYTES) {
             if !self.write_directly(file, offset, &zeros[first..first + len])? {
@@ -49,7 +48,6 @@ impl StdDisk {
                 break;
             }
         }
-        self.zeros = zeros;
         self.write_zeros(file, after)?;
         self.raise_len(file, range.end);
         Ok(())

@@ -23,6 +23,8 @@ pub struct Metrics {
     pub appended_bytes: u64,
     /// Number of segments started. This includes the first segment of a new log, and a segment that a recovery started.
     pub rotations: u64,
+    /// Number of operations on files that have ended. If it stays the same while an append waits, the disk hangs.
+    pub operations: u64,
     /// 1 if opening had to recover the log, otherwise 0.
     pub recoveries: u64,
     /// Number of syncs that took at least [`SlowSync::threshold`](crate::SlowSync::threshold). 0 if

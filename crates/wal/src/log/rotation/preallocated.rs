@@ -81,7 +81,7 @@ impl Log {
     /// Returns the next operation that preallocates a segment, if any. Perform it on a separate handle to the
     /// directory, even while an operation of [`Self::poll_op`] is in flight.
     pub fn poll_spare_op(&mut self) -> Option<Op> {
-        (self.health.is_usable() && self.wants_spare()).then(|| self.next_spare_op())
+        (self.health.is_usable() && self.wants_spare()).then(|| self.next_spare_op(0))
     }
 
     /// Completes the operation that [`Self::poll_spare_op`] returned. `outcome` is its result.
@@ -131,7 +131,10 @@ impl Log {
         let growth = capacity.div_ceil(self.active.capacity);
         let due_bytes = self.active.end.saturating_sub(self.active.capacity / 2) * 5 / 2 * growth;
         let is_ahead = matches!(self.spare, Spare::Filling(filling) if filling.may_pause(due_bytes));
-        (!is_ahead || self.rotator.is_requested()).then(|| self.next_spare_op())
+        if self.rotator.is_requested() {
+            return Some(self.next_spare_op(capacity));
+        }
+        (!is_ahead).then(|| self.next_spare_op(due_bytes))
     }
 
     fn has_spare_op(&self) -> bool {
@@ -148,7 +151,8 @@ impl Log {
         }
     }
 
-    fn next_spare_op(&mut self) -> Op {
+    /// All slices up to `due_bytes` share one sync, because a group waits for them, and a sync can be slow.
+    fn next_spare_op(&mut self, due_bytes: u64) -> Op {
         let mut filling = match self.spare {
             Spare::Filling(filling) => filling,
             _ => Filling::new(self.active.id.next(), self.next_capacity(), self.fill()),
@@ -157,7 +161,8 @@ impl Log {
             filling.fill = self.fill();
             let slice_bytes =
                 if filling.fill == Fill::Allocate { filling.capacity } else { self.slice_bytes() };
-            filling.slice_end = filling.capacity.min(filling.filled + slice_bytes);
+            let slices = due_bytes.saturating_sub(filling.filled) / slice_bytes + 1;
+            filling.slice_end = filling.capacity.min(filling.filled + slices * slice_bytes);
         }
         self.spare = Spare::Filling(Filling { is_in_flight: true, ..filling });
         filling.op()

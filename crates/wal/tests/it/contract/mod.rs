@@ -455,6 +455,7 @@ fn each_counter_of_the_metrics_is_exact() {
         let metrics = wal.metrics().await.unwrap();
         assert_eq!((metrics.appended_records, metrics.appended_bytes), (4, 4 * 1200));
         assert_eq!((metrics.rotations, metrics.recoveries, metrics.slow_syncs), (2, 0, 4));
+        assert!(metrics.operations > 4 + 2 * 4, "a rotation has at least four operations: {metrics:?}");
         assert_eq!((metrics.group_bytes.sum(), metrics.group_records.sum()), (4 * 1240, 4));
         for histogram in
             [metrics.sync_latency_ns, metrics.write_latency_ns, metrics.group_bytes, metrics.group_records]
