@@ -57,7 +57,8 @@ impl Extent {
             Some((end, _)) => format!("`{}..`", &line[..end]),
             None => format!("`{line}`"),
         };
-        let lines: Vec<String> = tally.last_lines().map(|line| shorten(line.trim_start())).collect();
+        let lines: Vec<String> =
+            tally.last_lines().map(|line| shorten(&samestep_secrets::mask(line.trim_start()))).collect();
         let ending = if lines.is_empty() {
             "The output is empty".to_owned()
         } else {

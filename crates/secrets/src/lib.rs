@@ -7,6 +7,7 @@ mod mask;
 mod masked;
 mod process;
 mod values;
+mod wrapped;
 
 #[doc(hidden)]
 pub use crate::{

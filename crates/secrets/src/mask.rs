@@ -7,8 +7,8 @@ use std::fmt;
 
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
 
-use crate::forms;
-use crate::values::{CHARS_MIN, Names, is_short_secret, long_lines, masked_values, names_paths};
+use crate::values::{CHARS_MIN, Names, is_certain, is_short_secret, long_lines, masked_values, names_paths};
+use crate::{forms, wrapped};
 
 /// The replacement of some values. [`mask`](crate::mask()) applies that of the process.
 pub struct Mask {
@@ -16,7 +16,10 @@ pub struct Mask {
     long: Vec<Secret>,
     /// Each has its value and its name. The longest is first.
     short: Vec<(String, String)>,
-    /// Finds the start and the end of each long value, and then each short value. A text without those needs no work.
+    /// Each has the digits of a value in base64, and its name.
+    encoded: Vec<(String, String)>,
+    /// Finds the start and the end of each long value, each short value, and then the end of each encoded one. A text
+    /// without those needs no work.
     parts: AhoCorasick,
 }
 
@@ -31,9 +34,10 @@ struct Secret {
 impl Mask {
     /// The mask of those `names` that are secret.
     pub fn new(names: &Names) -> Self {
-        let (mut long, mut short) = (Vec::new(), Vec::new());
+        let (mut long, mut short, mut encoded) = (Vec::new(), Vec::new(), Vec::new());
         for (value, name) in masked_values(names) {
             let mut whole = forms::base64(value);
+            encoded.extend(whole.iter().map(|form| (form.clone(), format!("${{{name}}}"))));
             if is_short_secret(name, value) {
                 whole.extend(forms::escaped(value));
             } else {
@@ -49,11 +53,13 @@ impl Mask {
         long.sort_by_key(|it| Reverse(it.value.len()));
         short.sort_by_key(|(value, _)| Reverse(value.len()));
         let parts = long.iter().flat_map(|it| [&it.start, end_of(&it.value)]);
+        let parts = parts.chain(short.iter().map(|(value, _)| value.as_str()));
+        let ends = encoded.iter().map(|(form, _)| &form[form.len() - wrapped::END_DIGITS_MIN..]);
         let parts = AhoCorasick::builder()
             .kind(Some(AhoCorasickKind::NoncontiguousNFA))
-            .build(parts.chain(short.iter().map(|(value, _)| value.as_str())))
+            .build(parts.chain(ends))
             .expect("the secrets must have less than 2 GiB");
-        Self { long, short, parts }
+        Self { long, short, encoded, parts }
     }
 
     /// The text without the values.
@@ -62,10 +68,15 @@ impl Mask {
             self.parts.find_overlapping_iter(text).map(|it| it.pattern().as_usize()).collect();
         let first_short = 2 * self.long.len();
         let long = || found.range(..first_short).map(|index| &self.long[index / 2]);
-        let whole = long().fold(text.to_owned(), |text, it| text.replace(&it.value, &it.name));
+        let first_encoded = first_short + self.short.len();
+        let ended: Vec<_> =
+            found.range(first_encoded..).map(|index| self.encoded[index - first_encoded].clone()).collect();
+        let whole = long().fold(wrapped::replace(text, &self.encoded, &ended), |text, it| {
+            text.replace(&it.value, &it.name)
+        });
         let cut =
             long().fold(whole, |text, it| replace_ends(&replace_starts(&text, it), &it.value, &it.name));
-        let short = found.range(first_short..).map(|index| &self.short[index - first_short]);
+        let short = found.range(first_short..first_encoded).map(|index| &self.short[index - first_short]);
         short.fold(cut, |text, (value, name)| replace_short(&text, value, name))
     }
 }
@@ -82,7 +93,12 @@ impl Secret {
         let ends = value.match_indices(['/', ':']).map(|(end, _)| end).filter(|end| *end > 0);
         let path_bytes =
             ends.take(PATH_PARTS_MAX).filter(|end| names_paths(&value[..*end])).last().unwrap_or(0);
-        let chars = CHARS_MIN.max(value[..path_bytes].chars().count() + 2);
+        // A start with a digit or an inner capital is no word, so less of it suffices.
+        let is_word =
+            !value.chars().take(ODD_START_CHARS).skip(1).any(|it| it.is_numeric() || it.is_uppercase());
+        let is_odd = !is_word && is_certain(name, value) && !value.contains("://");
+        let chars =
+            if is_odd { ODD_START_CHARS } else { CHARS_MIN }.max(value[..path_bytes].chars().count() + 2);
         Self {
             value: value.to_owned(),
             name: format!("${{{name}}}"),
@@ -148,6 +164,7 @@ fn common_bytes(one: impl Iterator<Item = char>, other: impl Iterator<Item = cha
     one.zip(other).take_while(|(one, other)| one == other).map(|(letter, _)| letter.len_utf8()).sum()
 }
 
+const ODD_START_CHARS: usize = 6;
 const WORD_CHARS_MIN: usize = 6;
 const PATH_PARTS_MAX: usize = 32;
 
@@ -159,6 +176,7 @@ mod tests {
             ("pg://app:tulip-harbour@db/shop", "URL"),
             ("tulip-harbour", "KEY"),
             ("élevenchars", "SHORT"),
+            ("Zx9kQ2mV7pLw", "PW"),
             ("one\ntwelve\"chärs", "PEM"),
             (r#"it's  a \ "phrase""#, "PHRASE"),
         ];
@@ -169,6 +187,7 @@ mod tests {
                 "no ${URL}, ${KEY}, élevenchars",
             ),
             ("no pg://app:tulip-h", "no ${URL}"),
+            ("`Zx9kQ2mV7pL..`, Zx9kQ2", "`${PW}..`, ${PW}"),
             ("'pg://app:tulip...harbour@db/shop'", "'${URL}...${URL}'"),
             ("pg://app:tulle@db is another one", "pg://app:tulle@db is another one"),
             (r#"{"key":"twelve\"chärs"}"#, r#"{"key":"${PEM}"}"#),
@@ -235,6 +254,24 @@ mod tests {
                     let rest = masked.replace("${PW}", "").replace('=', "");
                     assert!(rest.len() <= (user.len() + end.len()) * 8 / 6 + 3, "{masked}");
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn no_seven_digits_of_a_value_remain_in_lines_of_base64() {
+        use base64::Engine as _;
+
+        for password in ["hunter2", "Zx9kQ2mV7pLw", &"pg://app:tulip-harbour@db/shop?".repeat(6)] {
+            let mask = super::Mask::new(&[(password.to_owned(), "PW".to_owned())].into());
+            for (before, width) in (0..80).flat_map(|before| [(before, 64), (before, 76)]) {
+                let digits = base64::engine::general_purpose::STANDARD.encode("~".repeat(before) + password);
+                // A log masks each line by itself.
+                let lines =
+                    digits.as_bytes().chunks(width).map(|line| mask.apply(str::from_utf8(line).unwrap()));
+                let masked: String = lines.collect();
+                let own = (before * 8).div_ceil(6)..(before + password.len()) * 8 / 6;
+                assert!(!(own.start..own.end - 6).any(|at| masked.contains(&digits[at..at + 7])), "{masked}");
             }
         }
     }

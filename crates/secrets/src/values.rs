@@ -68,7 +68,7 @@ fn passwords_in(value: &str, is_suspect: fn(&str) -> bool) -> Vec<String> {
     passwords
 }
 
-fn is_certain(name: &str, value: &str) -> bool {
+pub(crate) fn is_certain(name: &str, value: &str) -> bool {
     let upper = name.to_ascii_uppercase();
     let is_public = upper.starts_with("SIM_")
         || upper.starts_with("CARGO_PKG_")

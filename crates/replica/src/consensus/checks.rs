@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use samestep_provider_traits::StorageProvider;
+use serde::{Deserialize, Serialize};
 
 use super::doubt::Standing;
 use super::{Core, TIMEOUT};
@@ -22,23 +23,44 @@ pub(super) struct Checks {
     cost: u64,
     due_digest: Option<(u64, Parts)>,
     is_digesting: bool,
-    /// The index and the value of the last digests.
-    pub(super) digests: VecDeque<(u64, u64)>,
+    /// The value of [`Report::by_part`] for the digest that is being computed.
+    by_part: Option<u64>,
+    pub(super) digests: VecDeque<Report>,
     /// The tick since which this node knows that no majority has its state.
     outvoted_at: Option<u64>,
 }
 
-/// A sum over the bytes of a snapshot. It does not depend on their order, which may be that of a hash map.
+/// The digests of the state after the entry `index`.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Report {
+    index: u64,
+    value: u64,
+    /// `None` if the state is large, or if the machine may spread a hash map over several parts.
+    by_part: Option<u64>,
+}
+
+/// Sums over the bytes of a snapshot. They do not depend on the order within a part, which may be that of a hash map.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Digest {
     value: u64,
+    /// This one changes if a byte moves to another part, as when two keys swap their values.
+    by_part: u64,
     pub(crate) cost: u64,
 }
 
 impl Digest {
     pub(crate) fn add(&mut self, part: &[u8]) {
-        self.value = part.iter().fold(self.value, |sum, byte| sum.wrapping_add(WEIGHTS[usize::from(*byte)]));
+        let sum = part.iter().fold(0_u64, |sum, byte| sum.wrapping_add(WEIGHTS[usize::from(*byte)]));
+        self.value = self.value.wrapping_add(sum);
+        self.by_part = self.by_part.wrapping_add(mix(sum));
         self.cost += part.len() as u64 + PART_COST;
+    }
+}
+
+impl Report {
+    fn contradicts(&self, other: &Self) -> bool {
+        let parts_differ = self.by_part.zip(other.by_part).is_some_and(|(own, other)| own != other);
+        self.index == other.index && (self.value != other.value || parts_differ)
     }
 }
 
@@ -51,6 +73,7 @@ impl Checks {
             cost: snapshot_bytes,
             due_digest: None,
             is_digesting: false,
+            by_part: None,
             digests: VecDeque::new(),
             outvoted_at: None,
         }
@@ -67,7 +90,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         let checks = &mut self.checks;
         checks.is_digesting = false;
         checks.cost = digest.cost;
-        checks.digests.push_front((index, digest.value));
+        checks.digests.push_front(Report { index, value: digest.value, by_part: checks.by_part });
         checks.digests.truncate(DIGESTS);
         self.is_status_due = true;
     }
@@ -79,16 +102,14 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     /// [`Error::Diverged`], an election timeout after the verdict. The peers need this node's digest for their own.
     pub(crate) fn compare_digests(&mut self) -> Result<Option<u64>, Error> {
         let (voters, mut undecided) = (self.state.members.voters().count(), None);
-        for (index, own) in self.checks.digests.clone() {
-            let mut others = BTreeMap::<u64, usize>::new();
+        for own in self.checks.digests.clone() {
+            let (index, mut others) = (own.index, BTreeMap::<_, usize>::new());
             for id in self.state.members.voters() {
                 // Another version may encode the same state differently.
                 let digests =
                     self.status(id).filter(|peer| peer.version == M::VERSION).map(|peer| &peer.digests);
-                if let Some((_, digest)) =
-                    digests.into_iter().flatten().find(|(at, other)| *at == index && *other != own)
-                {
-                    *others.entry(*digest).or_default() += 1;
+                if let Some(other) = digests.into_iter().flatten().find(|other| own.contradicts(other)) {
+                    *others.entry((other.value, other.by_part)).or_default() += 1;
                     undecided = Some(id);
                 }
             }
@@ -125,6 +146,8 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         self.checks.checked_at = self.ticks;
         if !std::mem::replace(&mut self.checks.is_digesting, true) {
             self.checks.due_digest = Some((self.state.applied(), self.state.machine.snapshot()));
+            let is_small = self.checks.cost <= BY_PART_COST_MAX;
+            self.checks.by_part = is_small.then(|| stable_digest_by_part(&self.state.machine)).flatten();
         }
     }
 
@@ -164,20 +187,43 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     }
 }
 
+/// [`Digest::by_part`] of a small state, if many restored copies have it too. Each copy of a hash map has another order.
+fn stable_digest_by_part<M: Machine>(machine: &M) -> Option<u64> {
+    let (mut own, mut parts) = (Digest::default(), Vec::new());
+    for part in machine.snapshot() {
+        own.add(&part);
+        (own.cost <= BY_PART_COST_MAX).then(|| parts.push(part))?;
+    }
+    for _ in 0..COPIES {
+        let (mut copy, mut digest) = (M::default(), Digest::default());
+        parts.iter().try_for_each(|part| copy.restore(part)).ok()?;
+        copy.snapshot().for_each(|part| digest.add(&part));
+        (digest.by_part == own.by_part).then_some(())?;
+    }
+    Some(own.by_part)
+}
+
+/// The output function of SplitMix64.
+const fn mix(mut value: u64) -> u64 {
+    value = (value ^ value >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    value = (value ^ value >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+    value ^ value >> 31
+}
+
 /// The first outputs of SplitMix64 with the seed 0. They are part of the protocol.
 const WEIGHTS: [u64; 256] = {
     let (mut weights, mut byte) = ([0; 256], 0);
     while byte < 256 {
-        let mut value = (byte as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        value = (value ^ value >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        value = (value ^ value >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        weights[byte] = value ^ value >> 31;
+        weights[byte] = mix((byte as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
         byte += 1;
     }
     weights
 };
 /// The cost of a part beyond its bytes.
 const PART_COST: u64 = 100;
+const BY_PART_COST_MAX: u64 = 64 << 10;
+/// Two nodes must both mistake a random order for a fixed one, before a correct machine stops.
+const COPIES: usize = 16;
 const ROUND_TRIP_COST_MAX: u64 = 512 << 10;
 /// A node that lags by more checks than this is compared once it has caught up.
 const DIGESTS: usize = 4;

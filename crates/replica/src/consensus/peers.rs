@@ -3,8 +3,10 @@
 use samestep_provider_traits::StorageProvider;
 use serde::{Deserialize, Serialize};
 
+use super::checks::Report;
 use super::{Core, TIMEOUT};
 use crate::machine::Machine;
+use crate::members::Seat;
 use crate::metrics::Progress;
 
 /// A later release may append fields.
@@ -25,8 +27,9 @@ pub(crate) struct Status {
     pub(super) version: u32,
     /// The number of founders in the sender's options.
     pub(super) founders: usize,
-    /// The index and the value of the last digests.
-    pub(super) digests: Vec<(u64, u64)>,
+    pub(super) digests: Vec<Report>,
+    /// The voters, if the receiver is in doubt. It needs their answers, and its directory may be too old to know them.
+    pub(crate) seats: Vec<Seat>,
     pub(super) is_in_doubt: bool,
     pub(super) is_disk_stalled: bool,
     pub(super) is_syncing_vote: bool,
@@ -83,6 +86,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             version: M::VERSION,
             founders: self.options.founders.len(),
             digests: self.checks.digests.iter().copied().collect(),
+            seats: Vec::new(),
             is_in_doubt: self.is_in_doubt(),
             is_disk_stalled: self.is_disk_stalled(),
             is_syncing_vote: self.is_syncing_vote(),
@@ -95,12 +99,17 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         let status = |peer: &Peer| {
             let heard = peer.status.as_ref().filter(|_| self.ticks <= peer.seen_at + CONTACT_TICKS);
             let echo = heard.map_or(0, |status| status.incarnation);
-            Status { echo, acknowledged: peer.acknowledged, ..own.clone() }
+            let is_in_doubt = heard.is_some_and(|status| status.is_in_doubt);
+            let seats = self.state.members.current.values().filter(|seat| is_in_doubt && seat.is_voter);
+            Status { echo, acknowledged: peer.acknowledged, seats: seats.cloned().collect(), ..own.clone() }
         };
         self.peers.iter().map(|(id, peer)| (*id, status(peer))).collect()
     }
 
     pub(crate) fn handle_status(&mut self, from: u64, status: Status) {
+        for seat in status.seats.iter().filter(|seat| seat.id != self.options.id) {
+            self.peers.entry(seat.id).or_insert_with(|| Peer { advanced_at: self.ticks, ..Peer::default() });
+        }
         let peer = self.peers.entry(from).or_default();
         let is_restarted = peer.status.as_ref().is_some_and(|old| old.incarnation != status.incarnation);
         self.is_status_due |= is_restarted || peer.status.is_none();

@@ -35,9 +35,9 @@ impl<S: StorageProvider> Directory<S> {
         let read = async {
             let metadata = self.storage.metadata(&path).await?;
             let file = self.storage.open(&path, OpenOptions::read_only()).await?;
-            let (count, mut bytes) = file.read_at(Vec::with_capacity(MARK_BYTES_MAX), 0).await;
-            bytes.truncate(count?);
-            io::Result::Ok((birth(&metadata), bytes))
+            let len = usize::try_from(metadata.len).unwrap_or(usize::MAX).min(MARK_BYTES_MAX);
+            let (read, bytes) = file.read_exact_at(Vec::with_capacity(len), 0).await;
+            read.map(|()| (birth(&metadata), bytes))
         };
         let (birth, bytes) = match read.await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -163,7 +163,12 @@ impl<M: Machine, P: Providers> Node<M, P> {
             }
             while let Some(record) = Record::take(&mut frame)? {
                 match record {
-                    Record::Status(status) => self.update(|core| core.handle_status(peer, status)),
+                    Record::Status(status) => {
+                        for seat in &status.seats {
+                            self.greeted.borrow_mut().entry(seat.id).or_insert_with(|| seat.clone());
+                        }
+                        self.update(|core| core.handle_status(peer, status));
+                    }
                     Record::Message(message)
                         if message.from == peer && message.get_msg_type() != MessageType::MsgSnapshot =>
                     {

@@ -6,7 +6,7 @@ use std::convert::identity;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use samestep_memory_providers::{MemoryProviders, MemoryWorld};
-use samestep_provider_traits::{Providers, TimeProvider};
+use samestep_provider_traits::{Providers, RandomProvider, SeededRandom, TimeProvider};
 use samestep_replica::{Error, Events, Machine, Replica};
 
 use crate::cluster::Cluster;
@@ -132,5 +132,75 @@ fn a_node_outside_the_majority_stops_for_good() {
         for node in &others {
             assert_eq!(node.read(|leases| leases.count).await, Ok(1));
         }
+    });
+}
+
+/// Each command appends its two letters. The wrong machine swaps them, and the loose one cuts them into parts of a changing
+/// order.
+#[derive(Default)]
+struct Letters<const IS_WRONG: bool, const IS_LOOSE: bool>(Vec<[u8; 2]>);
+
+impl<const IS_WRONG: bool, const IS_LOOSE: bool> Machine for Letters<IS_WRONG, IS_LOOSE> {
+    type Reply = ();
+
+    fn apply(&mut self, command: &[u8], _: &mut Events) {
+        self.0.extend([[0, command[usize::from(IS_WRONG)]], [1, command[usize::from(!IS_WRONG)]]]);
+    }
+
+    fn snapshot(&self) -> Box<dyn Iterator<Item = Vec<u8>>> {
+        let mut pairs = self.0.clone();
+        if IS_LOOSE {
+            SeededRandom::new(SNAPSHOTS.replace(SNAPSHOTS.get() + 1) as u64).shuffle(&mut pairs);
+        }
+        Box::new(pairs.chunks(1 + usize::from(IS_LOOSE)).map(<[_]>::concat).collect::<Vec<_>>().into_iter())
+    }
+
+    fn restore(&mut self, part: &[u8]) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        self.0.extend(part.as_chunks::<2>().0);
+        Ok(())
+    }
+}
+
+#[test]
+fn swapped_values_stop_a_node() {
+    with_founders(async |cluster| {
+        let wrong = open::<Letters<true, false>>(cluster, 1).await.unwrap();
+        let _others = [open::<Letters<false, false>>(cluster, 2).await, open(cluster, 3).await];
+        wrong.propose("ab").await.unwrap();
+        assert!(matches!(wrong.stopped().await, Error::Diverged { id: 1, .. }));
+    });
+}
+
+#[test]
+fn a_hash_map_across_parts_stops_no_node() {
+    with_founders(async |cluster| {
+        let mut nodes = Vec::new();
+        for id in 1..=3 {
+            nodes.push(open::<Letters<false, true>>(cluster, id).await.unwrap());
+        }
+        for command in ["ab", "cd", "ef", "gh"] {
+            nodes[0].propose(command).await.unwrap();
+            cluster.sleep(6000).await;
+        }
+        for node in &nodes {
+            assert_eq!(node.read(|letters| letters.0.len()).await, Ok(8));
+        }
+    });
+}
+
+#[test]
+fn founders_in_doubt_find_each_other() {
+    with_founders(async |cluster| {
+        for id in [2, 3] {
+            drop(open::<Leases<0>>(cluster, id).await.unwrap());
+            cluster.write_file(format!("node-{id}/mark"), Vec::new()).await;
+        }
+        let mut nodes = Vec::new();
+        for id in 1..=3 {
+            nodes.push(open::<Leases<0>>(cluster, id).await.unwrap());
+        }
+        assert!(nodes[2].metrics().is_in_doubt);
+        cluster.sleep(5000).await;
+        assert!(nodes[2].propose("").await.is_ok());
     });
 }

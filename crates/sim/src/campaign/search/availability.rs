@@ -30,7 +30,8 @@ pub(crate) struct Availability {
 /// The longer run that follows a suspicion.
 pub(super) enum Confirmation {
     Failed(Box<(Replay, Outcome)>),
-    Passed,
+    /// With the longest gap of each kind of call.
+    Passed(BTreeMap<String, Duration>),
     Undecided(String),
 }
 
@@ -56,7 +57,7 @@ pub(super) fn confirm(scenario: &dyn Scenario, replay: &Replay, outcome: &Outcom
             "that run ended with another failure: {}",
             failure.to_string().lines().next().unwrap_or_default()
         )),
-        None if is_refutation(&long) => Confirmation::Passed,
+        None if is_refutation(&long) => Confirmation::Passed(long.report.judgement.gaps),
         None => Confirmation::Undecided(format!(
             "its calls never resumed. Let the clients work for {}, which is longer in such a run",
             Wording::of(long.parts.kind).work_time
@@ -85,10 +86,7 @@ impl Availability {
         self.obstacle = obstacle(outcome).or(self.obstacle);
         let judgement = &outcome.report.judgement;
         self.runs += usize::from(!judgement.gaps.is_empty() || !judgement.outages.is_empty());
-        for (kind, gap) in &judgement.gaps {
-            let longest = self.gaps.entry(kind.clone()).or_default();
-            *longest = (*gap).max(*longest);
-        }
+        self.add_gaps(&judgement.gaps);
         // A longer run decides whether a suspected outage is one.
         self.outages.extend(judgement.outages.iter().filter(|_| judgement.suspicion.is_none()).cloned());
         let suspicion = suspicion(outcome)?;
@@ -97,10 +95,17 @@ impl Availability {
         count.is_power_of_two().then_some(())?;
         match confirm(scenario, replay, outcome)? {
             Confirmation::Failed(run) => return Some(*run),
-            Confirmation::Passed => {}
+            Confirmation::Passed(gaps) => self.add_gaps(&gaps),
             Confirmation::Undecided(reason) => drop(self.undecided.insert(suspicion.clone(), reason)),
         }
         None
+    }
+
+    fn add_gaps(&mut self, gaps: &BTreeMap<String, Duration>) {
+        for (kind, gap) in gaps {
+            let longest = self.gaps.entry(kind.clone()).or_default();
+            *longest = (*gap).max(*longest);
+        }
     }
 
     /// The longest gaps, or the reason why there are none.

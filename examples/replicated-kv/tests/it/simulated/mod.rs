@@ -77,10 +77,17 @@ async fn server(node: SimContext, invariants: Invariants) -> Fallible {
     let options = Options::new(id, "0.0.0.0:16379", SECRET).founders(founders).snapshot_bytes(2000);
     let replica = Replica::open_checked(world.clone(), options, invariants).await?;
     let listener = node.network().bind_to("0.0.0.0:6379").await?;
-    match select(pin!(server::accept(&world, &replica, listener, 1000)), pin!(replica.stopped())).await {
+    let ended = async {
+        while node.state().get::<u64>(REMOVED) != Some(id) {
+            node.sleep(Duration::from_millis(200)).await;
+        }
+        replica.clone().close().await.err().unwrap_or(Error::Closed)
+    };
+    let stopped = async { select(pin!(replica.stopped()), pin!(ended)).await.factor_first().0 };
+    match select(pin!(server::accept(&world, &replica, listener, 1000)), pin!(stopped)).await {
         // The workload needs an answer of each server, which may be a refusal.
-        Either::Right((Error::Removed { .. }, accept)) => {
-            assert_sometimes!(true, "a node learns of its removal");
+        Either::Right((error @ (Error::Removed { .. } | Error::Closed), accept)) => {
+            assert_sometimes!(matches!(error, Error::Removed { .. }), "a node learns of its removal");
             accept.await;
             Ok(())
         }
@@ -88,10 +95,10 @@ async fn server(node: SimContext, invariants: Invariants) -> Fallible {
     }
 }
 
-/// Adds the fourth node and removes a founder.
+/// Adds the fourth node, removes a founder, and ends that one.
 async fn operator(node: SimContext) -> Fallible {
-    let founder = node.random().random_range(1..4_u64).to_string();
-    for change in [&["MEMBER", "ADD", "4", "kv-3:6379"][..], &["MEMBER", "REMOVE", &founder]] {
+    let founder = node.random().random_range(1..4_u64);
+    for change in [&["MEMBER", "ADD", "4", "kv-3:6379"][..], &["MEMBER", "REMOVE", &founder.to_string()]] {
         node.sleep(node.random().random_range(Duration::ZERO..Duration::from_secs(FAULT_SECS / 2))).await;
         insist(&node, change).await;
         assert_sometimes!(
@@ -99,6 +106,7 @@ async fn operator(node: SimContext) -> Fallible {
             "the membership changes while faults act"
         );
     }
+    node.state().publish(REMOVED, founder);
     Ok(())
 }
 
@@ -151,5 +159,7 @@ impl Watcher for Changes {
     }
 }
 
+/// The key under which the operator publishes the id of the node that must end.
+const REMOVED: &str = "removed";
 const SECRET: &str = "the secret of this test";
 const FAULT_SECS: u64 = 20;

@@ -303,7 +303,7 @@ impl<'a> Sampler<'a> {
                 kind
             }
             Some(Confirmation::Undecided(_)) => None,
-            Some(Confirmation::Passed) | None => kind,
+            Some(Confirmation::Passed(_)) | None => kind,
         };
         let entry = Entry::of(self.first, &run.1);
         if let Some(kind) = kind.filter(|_| run.1.abandoned().is_none()) {
