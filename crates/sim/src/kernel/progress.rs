@@ -404,7 +404,7 @@ fn elapsed(since: SimTime, now: SimTime) -> Duration {
 
 /// Without other signs, a server that stays up for this time has completed its first start.
 const FIRST_START_MAX: Duration = Duration::from_secs(1);
-/// A client is rare if another one has had this many times as many answers.
-const RARE_ONE_IN: u64 = 4;
+/// A client is rare if another one has had this many times as many answers. A watcher or a slow writer must not count.
+const RARE_ONE_IN: u64 = 32;
 /// Maximum number of names of marks, in a run and in a search.
 pub(crate) const MARKS_MAX: usize = 16;

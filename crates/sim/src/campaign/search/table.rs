@@ -106,7 +106,7 @@ pub(super) const ROWS: &[Row] = &[
             let mut troubles = facts.parts.troubles.clone();
             troubles.retain(|it| facts.seen.has_disk_changes || !it.needs_disk());
             let walk = Condition::walk(&troubles, &facts.parts.clusters);
-            let (target, condition) = walk[draft.turn.checked_rem(walk.len())?];
+            let (target, condition) = Condition::of_turn(&walk, draft.turn)?;
             (draft.target, draft.variant) = (target, condition.variant());
             Some(())
         },

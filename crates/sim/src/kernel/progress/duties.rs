@@ -43,7 +43,7 @@ pub(crate) struct Judgement {
 
 impl Duties {
     pub(crate) fn is_watching(&self) -> bool {
-        self.is_learning || self.since.is_some()
+        self.is_learning || !self.all.is_empty()
     }
 
     pub(crate) fn add_success(&mut self, name: &str, now: Duration) {

@@ -87,6 +87,15 @@ impl Condition {
         walk
     }
 
+    /// The step of `walk` for a `turn`. After the first round, every other turn kills a server at a reply. That depends on
+    /// its moment, so it needs more runs than the other conditions.
+    pub(crate) fn of_turn(walk: &[(NodeId, Self)], turn: usize) -> Option<(NodeId, Self)> {
+        let Some(later) = turn.checked_sub(walk.len()) else { return Some(walk[turn]) };
+        let at_reply = walk.iter().find(|(_, it)| (it.trouble, it.aim) == (Dead, Aim::Reply));
+        let step = at_reply.filter(|_| later % 2 == 1).or(walk.get((later / 2).checked_rem(walk.len())?));
+        step.copied()
+    }
+
     /// Each field is one decimal digit.
     pub(crate) fn variant(self) -> u64 {
         100 * u64::from(self.is_long) + 10 * self.aim as u64 + self.trouble as u64
