@@ -87,7 +87,7 @@ fn no_entry_point_writes_a_secret_of_any_source_to_any_file() {
     project.write(".env.test", "CARD_PASSWORD=t3stOnly\n");
     let secrets = ["Tr0ub4dor", "hunter2", "from-9f86d081884c7d65", "dotEnv7pw", "t3stOnly"];
     let print = format!(
-        r#"for it in {}; do for user in a ab abc; do printf ' %s' $(printf %s $user:$it | base64); done; printf ' %s' $it; done"#,
+        r"for it in {}; do for user in a ab abc; do printf ' %s' $(printf %s $user:$it | base64); done; printf ' %s' $it; done",
         secrets.join(" ")
     );
     project.write("fail", &format!("echo \"Error: no$({print})\" >&2; exit 1"));

@@ -72,9 +72,9 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
         // `interpose` defines functions of the C library, which a program can do only once.
         ("lane-runner", "replay-traits")
         | ("sim" | "guest", "interpose")
-        | ("tokio-providers" | "uring-rt" | "wal", "os-files") => None,
+        | ("tokio-providers" | "uring-rt" | "wal", "os-files")
         // A process has one mask for all its reports.
-        ("sim" | "lane-runner" | "compose" | "cli", "secrets") => None,
+        | ("sim" | "lane-runner" | "compose" | "cli", "secrets") => None,
         ("lane-runner", _) => Some("lane-runner's library may depend on replay-traits and secrets only"),
         (from, "provider-traits") if is_provider(from) => None,
         (from, _) if is_provider(from) => Some("providers may depend on provider-traits only"),
