@@ -55,9 +55,11 @@ pub(crate) fn walk_by_heed(dir: &Path, mut seen: impl FnMut(&[u8])) -> Result<()
     options.max_dbs(2).map_size(1 << 32);
     // SAFETY: this program wrote the file, and no process changes it.
     let env = unsafe { options.flags(EnvFlags::READ_ONLY | EnvFlags::NO_LOCK).open(dir)? };
+    let opened = env.open_databases_and_commit(env.read_txn()?, |tables, txn| {
+        tables.open_database::<Bytes, Bytes>(txn, Some("EVENTS")).map(heed::CommitOrAbort::<_, ()>::Commit)
+    });
+    let table = opened?.unwrap_commit().ok_or("there is no table of events")?;
     let txn = env.read_txn()?;
-    let table: heed::Database<Bytes, Bytes> =
-        env.open_database(&txn, Some("EVENTS"))?.ok_or("there is no table of events")?;
     for pair in table.iter(&txn)? {
         seen(pair?.1);
     }

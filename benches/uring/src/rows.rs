@@ -498,9 +498,9 @@ impl Subject {
             #[cfg(feature = "peers")]
             Self::TokioUring => "tokio-uring 0.5",
             #[cfg(feature = "peers")]
-            Self::Tokio if work != Work::HttpShards(Design::Mutexes) => "tokio 1.54",
+            Self::Tokio if work != Work::HttpShards(Design::Mutexes) => "tokio 1.55",
             #[cfg(feature = "peers")]
-            Self::Tokio | Self::TokioWorkers => "tokio 1.54, multi-threaded",
+            Self::Tokio | Self::TokioWorkers => "tokio 1.55, multi-threaded",
         }
     }
 }

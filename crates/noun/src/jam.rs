@@ -102,7 +102,7 @@ fn push_mat(out: &mut BitWriter, atom: &Atom) {
         return out.push(1, 1);
     }
     let length = atom.bit_length();
-    let length_bits = u64::BITS - length.leading_zeros();
+    let length_bits = length.bit_width();
     out.push(0, length_bits);
     out.push(1, 1);
     out.push(length & !(1 << (length_bits - 1)), length_bits - 1);
@@ -110,5 +110,5 @@ fn push_mat(out: &mut BitWriter, atom: &Atom) {
 }
 
 fn bit_length(number: u64) -> u64 {
-    u64::from(u64::BITS - number.leading_zeros())
+    u64::from(number.bit_width())
 }

@@ -333,6 +333,7 @@ mod tests {
     /// Uses the signal when the last waker is dropped, as the future of a task can.
     struct ReentrantWaker;
 
+    #[expect(clippy::manual_noop_waker, reason = "the test needs its drop")]
     impl Wake for ReentrantWaker {
         fn wake(self: Arc<Self>) {}
     }
@@ -346,6 +347,7 @@ mod tests {
     /// Each is in an `Arc` of its own, so that their wakers differ.
     struct DistinctWaker;
 
+    #[expect(clippy::manual_noop_waker, reason = "all wakers of `Waker::noop` are equal")]
     impl Wake for DistinctWaker {
         fn wake(self: Arc<Self>) {}
     }

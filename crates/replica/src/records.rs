@@ -28,7 +28,7 @@ pub(crate) fn take_shared(rest: &mut Bytes) -> Option<Bytes> {
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("a vector must accept all bytes")
+    postcard::to_vec(value).expect("a vector must accept all bytes")
 }
 
 pub(crate) const HEADER_BYTES: usize = 4;

@@ -225,7 +225,7 @@ impl fmt::Display for FileName {
 /// A failed disk operation, with the operating system's error as its source. Cheap to clone. If the failure makes the
 /// log unusable, each later call returns a clone of the same error.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("cannot {op}{}", self.file.map(|file| format!(" {file}")).unwrap_or_default())]
+#[error("cannot {op}{}", self.file.map_or_default(|file| format!(" {file}")))]
 pub struct DiskError {
     /// The operation that failed: see [`Op::name`].
     pub op: &'static str,

@@ -262,7 +262,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "arm64-lanes",
         commands: &[".ci/arm64-lanes"],
-        files: &[".ci/arm64-lanes", ".ci/with-target", "determinism.lock"],
+        files: &[".ci/arm64-lanes", "determinism.lock"],
         only_in: Some(Mode::Long),
         needs: &[ARM64_STD, ARM64_GCC, QEMU_USER],
         ..LANES
@@ -432,7 +432,7 @@ const ROW: Row = Row {
 };
 const ROOT: Row = Row { workspace: Some(Workspace::Root), packages: |package| !is_outer(package), ..ROW };
 const ROOT_LINT: Row = Row { files: &["clippy.toml"], needs: &[CLIPPY], ..ROOT };
-const ROOT_CROSS: Row = Row { files: &[".ci/cross-check", ".ci/with-target"], ..ROOT };
+const ROOT_CROSS: Row = Row { files: &[".ci/cross-check"], ..ROOT };
 const LANES: Row =
     Row { packages: |package| package.is_in(&["lanes", "xtask"]), files: &["determinism.lock"], ..ROOT };
 const OUTER: Row = Row { workspace: Some(Workspace::Outer), packages: is_outer, ..ROW };

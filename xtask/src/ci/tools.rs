@@ -103,8 +103,8 @@ macro_rules! rust_target {
     ($target:literal) => {
         Tool {
             name: $target,
-            probe: Some(concat!(".ci/with-target ", $target, " true")),
-            install: concat!(".ci/with-target --install ", $target),
+            probe: Some(concat!("test -d \"$(rustc --print target-libdir --target ", $target, ")\"")),
+            install: concat!("timeout 300 rustup target add ", $target),
             bin: None,
             advice: concat!("rustup target add ", $target),
         }

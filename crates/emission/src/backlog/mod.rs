@@ -138,7 +138,7 @@ impl Backlog {
         self.check_capacity(events.clone(), bytes_max)?;
         let mut events = events.peekable();
         while let Some((topic, payload)) = events.next() {
-            let head = self.topics.get(topic).map(|topic| topic.head).unwrap_or_default();
+            let head = self.topics.get(topic).map_or_default(|topic| topic.head);
             let token = head.then(self.end, record::event_bytes(topic, payload), nonce, payload);
             let origin = origin.filter(|_| events.peek().is_none());
             self.commit(&Record::Event(Event { topic, payload, token, origin }), out);

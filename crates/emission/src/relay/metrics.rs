@@ -90,7 +90,7 @@ pub struct Histogram {
 
 impl Histogram {
     pub(crate) fn record(&mut self, value: u64) {
-        self.counts[(u64::BITS - value.leading_zeros()) as usize] += 1;
+        self.counts[value.bit_width() as usize] += 1;
         self.sum = self.sum.saturating_add(value);
         self.max = self.max.max(value);
     }

@@ -16,7 +16,7 @@ fn the_largest_name_payload_and_snapshot_are_stored_and_restored() {
     log.emit(id, "small");
     log.emit(id, &largest);
     log.compact(id, 1, &largest).unwrap();
-    assert!(Outbox::restore(&log.outbox.snapshot()).unwrap() == log.outbox);
+    assert_eq!(Outbox::restore(&log.outbox.snapshot()).unwrap(), log.outbox);
 
     assert!(ClientId::new(name + "n").is_err());
     let snapshot = (largest + "x").into_bytes();

@@ -66,7 +66,7 @@ impl Accesses {
 
         let go = GoTable::find(&elf);
         let of_go = go.into_iter().flat_map(GoTable::functions).filter(|it| !is_go_runtime(it.name));
-        let tested = go.map(tested_packages).unwrap_or_default();
+        let tested = go.map_or_default(tested_packages);
         let mut functions: Vec<Function> = of_go
             .filter_map(|it| {
                 let is_tested = tested.iter().any(|package| {

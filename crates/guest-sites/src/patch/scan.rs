@@ -23,9 +23,7 @@ pub(super) fn scan<'a>(binary: &Binary<'a>, group: Group, atomic_functions: &[Ra
             && (group == Group::Machine || is_likely(binary, &range, candidate))
         {
             decoded_until = range.end;
-            sites.extend(
-                Function::decode(binary, &range).map(|function| function.sites(group)).unwrap_or_default(),
-            );
+            sites.extend(Function::decode(binary, &range).map_or_default(|function| function.sites(group)));
         }
     }
     let decoded = atomic_functions.iter().filter_map(|range| Function::decode(binary, range));

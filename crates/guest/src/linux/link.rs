@@ -40,7 +40,7 @@ impl Link {
     pub(crate) fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
         self.frame.clear();
         self.frame.extend_from_slice(&[0; LENGTH_BYTES]);
-        postcard::to_io(message, &mut self.frame).map_err(io::Error::other)?;
+        postcard::to_extend(message, &mut self.frame).map_err(io::Error::other)?;
         let length = (self.frame.len() - LENGTH_BYTES).to_le_bytes();
         self.frame[..LENGTH_BYTES].copy_from_slice(&length);
         let mut rest = &self.frame[..];
@@ -113,7 +113,7 @@ mod tests {
         let message = Operation::Send { bytes: vec![7; 100 << 20] };
         thread::scope(|scope| {
             scope.spawn(|| near.send(&message).unwrap());
-            assert!(Link::new(far).receive::<Operation>().unwrap() == message);
+            assert_eq!(Link::new(far).receive::<Operation>().unwrap(), message);
         });
     }
 

@@ -137,7 +137,7 @@ pub(crate) fn with_exact_times(stat: Stat, found: &fs::Metadata) -> Stat {
     let changed = u64::try_from(found.ctime()).ok().zip(u32::try_from(found.ctime_nsec()).ok());
     Stat {
         modified: since_1970(found.modified()).unwrap_or_default(),
-        changed: changed.map(|(seconds, nanos)| Duration::new(seconds, nanos)).unwrap_or_default(),
+        changed: changed.map_or_default(|(seconds, nanos)| Duration::new(seconds, nanos)),
         created: since_1970(found.created()).unwrap_or_default(),
         ..stat
     }

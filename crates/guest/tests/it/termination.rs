@@ -178,7 +178,7 @@ fn a_program_may_compute_without_a_limit() {
 }
 
 fn count_seconds() {
-    for second in 0.. {
+    for second in 0..=i32::MAX {
         println!("{second}");
         thread::sleep(Duration::from_secs(1));
     }

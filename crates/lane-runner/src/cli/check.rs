@@ -224,7 +224,7 @@ pub(crate) fn compare(
 /// Judges a lane, and keeps its transcripts in `dir` if it failed.
 fn report_on(lane: &LaneRecord, skips: Skips, dir: Option<&Path>) -> LaneReport {
     let verdict = lane.judge(skips);
-    let kept = dir.map(|dir| keep(dir, &lane.name, &verdict)).unwrap_or_default();
+    let kept = dir.map_or_default(|dir| keep(dir, &lane.name, &verdict));
     LaneReport::new(lane, verdict, kept)
 }
 

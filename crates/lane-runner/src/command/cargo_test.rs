@@ -123,11 +123,8 @@ fn build(cargo_args: &[OsString]) -> Result<Vec<Binary>, TestError> {
 
 /// Runs a program, whose errors go to the user.
 fn stdout_of(command: &mut Command) -> Result<String, TestError> {
-    let program = Path::new(command.get_program())
-        .file_name()
-        .map(OsStr::to_string_lossy)
-        .unwrap_or_default()
-        .into_owned();
+    let program =
+        Path::new(command.get_program()).file_name().map_or_default(OsStr::to_string_lossy).into_owned();
     match command.stdin(Stdio::null()).stderr(Stdio::inherit()).output() {
         Ok(output) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         Ok(_) => Err(TestError::Failed { program }),

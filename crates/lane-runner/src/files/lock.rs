@@ -110,7 +110,7 @@ impl Lock {
             match written.insert(name, entry) {
                 None if entry == found => lines.push(line.to_owned()),
                 None => {
-                    let comment = comment.map(|comment| format!(" {comment}")).unwrap_or_default();
+                    let comment = comment.map_or_default(|comment| format!(" {comment}"));
                     lines.push(render_entry(name, entry) + &comment);
                 }
                 Some(first) if first == entry => lines.extend(comment.map(ToOwned::to_owned)),

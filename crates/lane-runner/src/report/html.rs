@@ -58,7 +58,7 @@ fn write_header(judged: &Judged<'_>, title: &str, page: &mut String) {
     let record = judged.record;
     let summary = judged.summary;
     let class = if summary.has_passed(record.choice()) { "good" } else { "bad" };
-    let shard = record.shard.map(|shard| format!(" Shard {shard} of a check.")).unwrap_or_default();
+    let shard = record.shard.map_or_default(|shard| format!(" Shard {shard} of a check."));
     let not_compared = match summary.not_compared {
         0 => String::new(),
         count => format!(" {count} lanes were not compared with the lock file."),

@@ -108,8 +108,8 @@ impl Setting {
     pub(crate) fn new(parts: &[Part]) -> Self {
         let first = parts.first();
         Self {
-            command: first.map(|part| part.command.clone()).unwrap_or_default(),
-            lock_path: first.map(|part| part.lock_path.clone()).unwrap_or_default(),
+            command: first.map_or_default(|part| part.command.clone()),
+            lock_path: first.map_or_default(|part| part.lock_path.clone()),
             parts: parts.to_vec(),
         }
     }

@@ -106,8 +106,6 @@ impl Experiments for Runs<'_> {
     }
 
     fn wait_for_clock(&mut self) {
-        thread::sleep(
-            CLOCK_STEP.saturating_sub(self.first_ended.map(|ended| ended.elapsed()).unwrap_or_default()),
-        );
+        thread::sleep(CLOCK_STEP.saturating_sub(self.first_ended.map_or_default(|ended| ended.elapsed())));
     }
 }

@@ -26,7 +26,7 @@ pub(crate) fn capabilities() -> Capabilities {
 /// Runs the C library's `locale` tool. Without the tool, no locale is installed either.
 fn missing_locales() -> Vec<String> {
     let output = Command::new("locale").arg("-a").stdin(Stdio::null()).stderr(Stdio::null()).output();
-    let list = output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default();
+    let list = output.map_or_default(|output| String::from_utf8_lossy(&output.stdout).into_owned());
     // The tool prints `en_US.utf8` for the locale `en_US.UTF-8`.
     let bare = |name: &str| name.to_lowercase().replace('-', "");
     let is_there = |name: &str| name == "C" || list.lines().any(|line| bare(line.trim()) == bare(name));

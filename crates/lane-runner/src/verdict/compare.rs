@@ -90,20 +90,8 @@ impl Clipped<'_> {
             return 0..self.line.len();
         }
         let start = self.column_bytes.saturating_sub(LINE_BYTES_MAX / 2);
-        let start = self.line.floor_char_boundary_at(start);
-        start..self.line.floor_char_boundary_at(start + LINE_BYTES_MAX)
-    }
-}
-
-/// `str::floor_char_boundary` is newer than the oldest supported compiler.
-trait FloorCharBoundary {
-    fn floor_char_boundary_at(&self, at: usize) -> usize;
-}
-
-impl FloorCharBoundary for str {
-    fn floor_char_boundary_at(&self, at: usize) -> usize {
-        let at = at.min(self.len());
-        (0..=at).rev().find(|at| self.is_char_boundary(*at)).expect("offset 0 must be a character boundary")
+        let start = self.line.floor_char_boundary(start);
+        start..self.line.floor_char_boundary(start + LINE_BYTES_MAX)
     }
 }
 

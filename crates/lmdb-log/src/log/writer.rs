@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 
 use heed::byteorder::NativeEndian;
 use heed::types::{Bytes, Str, U64};
-use heed::{Database, Env, IntegerComparator, MdbError, PutFlags, RwTxn};
+use heed::{
+    CommitOrAbort, Database, DatabaseOpener, Env, IntegerComparator, MdbError, PutFlags, RwTxn, WithTls,
+};
 use rustix::fs::AtFlags;
 
 use crate::durable::{sync_ancestors, sync_dir, sync_link_target};
@@ -92,7 +94,7 @@ pub struct EpochWriter<'g> {
 }
 
 /// The table of events: native integers as keys, and bytes as values.
-type EventsTable = Database<U64<NativeEndian>, Bytes, IntegerComparator>;
+type EventsTable<'e> = Database<'e, U64<NativeEndian>, Bytes, IntegerComparator>;
 
 impl<'g> EpochWriter<'g> {
     /// Creates the data file of epoch `number` in the directory `dir`, which must exist and must not have a data file.
@@ -265,24 +267,23 @@ impl<'g> EpochWriter<'g> {
                 "pairs need a table whose keys ascend, but this one has its own comparator or may be corrupt",
             ));
         }
-        let lmdb = |error| WriteError::lmdb(env.path(), error);
-        let mut transaction = begin(env).map_err(lmdb)?;
-        // LMDB ignores the flags with which a table is opened. It would compare the strings as integers, past their end.
-        if !table_record(env, &transaction, table).map_err(lmdb)?.is_none_or(|record| has_strings(&record)) {
-            return Err(unsupported("pairs need a table whose keys are strings, with one value each"));
-        }
-        let put = || -> Result<(), heed::Error> {
-            let database = env.create_database::<Str, Bytes>(&mut transaction, Some(table))?;
+        write(env, |tables, transaction| {
+            // LMDB ignores the flags with which a table is opened. It would compare the strings as integers, past their end.
+            if !table_record(tables, transaction, table)?.is_none_or(|record| has_strings(&record)) {
+                return Ok(Err(unsupported(
+                    "pairs need a table whose keys are strings, with one value each",
+                )));
+            }
+            let database = tables.create_database::<Str, Bytes>(transaction, Some(table))?;
             for (key, value) in pairs {
-                database.put(&mut transaction, key, value)?;
+                database.put(transaction, key, value)?;
             }
             // In a file without a table of events, numbered keys count as the log of another program.
             if pairs.iter().any(|(key, _)| may_be_numbered(key.as_bytes())) {
-                self.events_table(&mut transaction)?;
+                self.events_table(tables, transaction)?;
             }
-            transaction.commit()
-        };
-        put().map_err(lmdb)?;
+            Ok(Ok(()))
+        })?;
         self.check_linked()
     }
 
@@ -310,25 +311,18 @@ impl<'g> EpochWriter<'g> {
         events: impl IntoIterator<Item = (u64, V)>,
     ) -> Result<(), WriteError> {
         check_owner(self.guard)?;
-        let env = self.env();
-        let (mut last, mut misplaced) = (self.last, None);
-        let append = || -> Result<(), heed::Error> {
-            let mut transaction = begin(env)?;
-            let database = self.events_table(&mut transaction)?;
+        let mut last = self.last;
+        write(self.env(), |tables, transaction| {
+            let database = self.events_table(tables, transaction)?;
             for (number, value) in events {
                 if number <= last {
-                    misplaced = Some(number);
-                    return Ok(());
+                    return Ok(Err(WriteError::Order { number, last }));
                 }
                 last = number;
-                database.put_with_flags(&mut transaction, PutFlags::NO_OVERWRITE, &last, value.as_ref())?;
+                database.put_with_flags(transaction, PutFlags::NO_OVERWRITE, &last, value.as_ref())?;
             }
-            transaction.commit()
-        };
-        append().map_err(|error| WriteError::lmdb(env.path(), error))?;
-        if let Some(number) = misplaced {
-            return Err(WriteError::Order { number, last });
-        }
+            Ok(Ok(()))
+        })?;
         self.check_linked()?;
         self.last = last;
         Ok(())
@@ -352,8 +346,12 @@ impl<'g> EpochWriter<'g> {
     }
 
     /// Opens the table of events, and creates it if necessary.
-    fn events_table(&self, transaction: &mut RwTxn<'_>) -> Result<EventsTable, heed::Error> {
-        let options = self.env().database_options().types::<U64<NativeEndian>, Bytes>();
+    fn events_table<'e>(
+        &self,
+        tables: &DatabaseOpener<'e, WithTls>,
+        transaction: &mut RwTxn<'e>,
+    ) -> heed::Result<EventsTable<'e>> {
+        let options = tables.database_options().types::<U64<NativeEndian>, Bytes>();
         options.key_comparator::<IntegerComparator>().name(self.layout.events_table).create(transaction)
     }
 
@@ -392,18 +390,32 @@ fn data_inode(directory: &fs::File) -> io::Result<u64> {
     Ok(rustix::fs::statat(directory, DATA_FILE, AtFlags::empty())?.st_ino)
 }
 
-/// Begins a write transaction.
+/// Runs `body` in a write transaction, and commits that unless `body` returns an error of either kind.
 ///
 /// A killed reader keeps its slot in `lock.mdb`, and LMDB reuses no page that this reader could see. So the slots of
 /// dead processes are released first. That takes one `fcntl` per reading process, and no system call without one.
-fn begin(env: &Env) -> Result<RwTxn<'_>, heed::Error> {
-    env.clear_stale_readers()?;
-    env.write_txn()
+fn write<'e>(
+    env: &'e Env,
+    body: impl FnOnce(&DatabaseOpener<'e, WithTls>, &mut RwTxn<'e>) -> heed::Result<Result<(), WriteError>>,
+) -> Result<(), WriteError> {
+    let ended = env.clear_stale_readers().and_then(|_| {
+        env.create_databases_and_commit(env.write_txn()?, |tables, transaction| {
+            Ok(body(tables, transaction)?.map_or_else(CommitOrAbort::Abort, CommitOrAbort::Commit))
+        })
+    });
+    match ended.map_err(|error| WriteError::lmdb(env.path(), error))? {
+        CommitOrAbort::Commit(()) => Ok(()),
+        CommitOrAbort::Abort(error) => Err(error),
+    }
 }
 
 /// The record of the table `name`, if there is one.
-fn table_record(env: &Env, transaction: &RwTxn<'_>, name: &str) -> Result<Option<TreeRecord>, heed::Error> {
-    let Some(names) = env.open_database::<Str, Bytes>(transaction, None)? else { return Ok(None) };
+fn table_record<'e>(
+    tables: &DatabaseOpener<'e, WithTls>,
+    transaction: &RwTxn<'e>,
+    name: &str,
+) -> heed::Result<Option<TreeRecord>> {
+    let Some(names) = tables.open_database::<Str, Bytes>(transaction, None)? else { return Ok(None) };
     Ok(names
         .get(transaction, name)?
         .filter(|record| record.len() == TREE_RECORD_BYTES)

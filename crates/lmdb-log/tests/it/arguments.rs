@@ -25,14 +25,14 @@ fn sound_file(dir: &Path) -> DataFile {
 /// Creates the table `name` with these flags, as another program would. `None` sets the flags of the unnamed table.
 fn create_table(dir: &Path, name: Option<&str>, flags: u32) {
     let env = judge::open(dir, EnvFlags::empty()).unwrap();
-    let mut transaction = env.write_txn().unwrap();
-    let mut options = env.database_options().types::<Bytes, Bytes>();
-    options.flags(DatabaseFlags::from_bits_retain(flags));
-    if let Some(name) = name {
-        options.name(name);
-    }
-    options.create(&mut transaction).unwrap();
-    transaction.commit().unwrap();
+    judge::write(&env, |tables, transaction| {
+        let mut options = tables.database_options().types::<Bytes, Bytes>();
+        options.flags(DatabaseFlags::from_bits_retain(flags));
+        if let Some(name) = name {
+            options.name(name);
+        }
+        options.create(transaction).unwrap();
+    });
 }
 
 /// Each combination of LMDB's flags of a table.

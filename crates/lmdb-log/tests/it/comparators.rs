@@ -29,15 +29,15 @@ fn write(dir: &Path, flags: DatabaseFlags, key: Key, count: u64) -> WriteGuard {
     let guard = lock::write(&dir.join("lock"), ProcessIds::Honour).unwrap();
     EpochWriter::create(dir, 0, Layout::default(), OPTIONS, &guard).unwrap().append(["first"]).unwrap();
     let env = crate::judge::open(dir, EnvFlags::empty()).unwrap();
-    let mut transaction = env.write_txn().unwrap();
-    let options = env.database_options().types::<Bytes, Bytes>();
-    let mut options = options.key_comparator::<Descending>().dup_sort_comparator::<Descending>();
-    let table = options.name("other").flags(flags).create(&mut transaction).unwrap();
-    for number in 0..count {
-        let has_duplicates = flags.contains(DatabaseFlags::DUP_SORT);
-        table.put(&mut transaction, &key(if has_duplicates { 0 } else { number }), &key(number)).unwrap();
-    }
-    transaction.commit().unwrap();
+    crate::judge::write(&env, |tables, transaction| {
+        let options = tables.database_options().types::<Bytes, Bytes>();
+        let mut options = options.key_comparator::<Descending>().dup_sort_comparator::<Descending>();
+        let table = options.name("other").flags(flags).create(transaction).unwrap();
+        for number in 0..count {
+            let has_duplicates = flags.contains(DatabaseFlags::DUP_SORT);
+            table.put(transaction, &key(if has_duplicates { 0 } else { number }), &key(number)).unwrap();
+        }
+    });
     env.prepare_for_closing().wait();
     guard
 }

@@ -13,10 +13,10 @@ const OPTIONS: WriteOptions = WriteOptions { map_bytes: 1 << 24 };
 fn file_with(keys: &[String]) -> Vec<u8> {
     let dir = tempfile::tempdir().unwrap();
     let env = crate::judge::open(dir.path(), heed::EnvFlags::empty()).unwrap();
-    let mut transaction = env.write_txn().unwrap();
-    let table = env.create_database::<Str, Str>(&mut transaction, Some("other")).unwrap();
-    keys.iter().try_for_each(|key| table.put(&mut transaction, key, "event")).unwrap();
-    transaction.commit().unwrap();
+    crate::judge::write(&env, |tables, transaction| {
+        let table = tables.create_database::<Str, Str>(transaction, Some("other")).unwrap();
+        keys.iter().try_for_each(|key| table.put(transaction, key, "event")).unwrap();
+    });
     fs::read(dir.path().join("data.mdb")).unwrap()
 }
 

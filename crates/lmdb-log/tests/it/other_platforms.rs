@@ -11,7 +11,7 @@ const WIDE: &[u8] = include_bytes!("../golden/unnamed.mdb");
 /// Reverses the page number, the flags and the magic number of both meta pages.
 fn big_endian(file: &[u8], word_bytes: usize) -> Vec<u8> {
     let mut file = file.to_vec();
-    for page in file.chunks_exact_mut(4096).take(2) {
+    for page in file.as_chunks_mut::<4096>().0.iter_mut().take(2) {
         for (at, len) in [(0, word_bytes), (word_bytes + 2, 2), (word_bytes + 8, 4)] {
             page[at..at + len].reverse();
         }

@@ -121,7 +121,7 @@ fn corrupt_first_value_hides_no_other_event() {
     writer.close();
     let mut bytes = fs::read(dir.path().join("data.mdb")).unwrap();
     // Overflow values are on pages of their own, which have flag 4.
-    let mut pages = bytes.chunks_exact_mut(4096);
+    let mut pages = bytes.as_chunks_mut::<4096>().0.iter_mut();
     pages.find(|page| page[10..12] == [4, 0] && page[16] == 7).unwrap().fill(0);
     let file = open(&bytes);
     let damages = structure::check(&file).unwrap().damages;

@@ -341,7 +341,7 @@ fn salvage_skips_corrupt_pages() {
         let stored = &all[&event["number"].as_u64().unwrap()];
         assert_eq!(event["jam_hex"], hex(&stored[4..]).as_str());
     }
-    assert!(all.keys().filter(|number| !missing.contains(number)).count() == 400 - missing.len());
+    assert_eq!(all.keys().filter(|number| !missing.contains(number)).count(), 400 - missing.len());
 }
 
 /// Without both meta pages, `salvage` finds nearly all events on the pages themselves.
@@ -517,7 +517,7 @@ fn events_after_gaps_are_shown() {
     let corrupt_leaf = || {
         let data = log.join("0i0/data.mdb");
         let mut bytes = fs::read(&data).unwrap();
-        let leaves = bytes.chunks_exact_mut(4096).filter(|page| page[10] == 2 && page[12] > 40);
+        let leaves = bytes.as_chunks_mut::<4096>().0.iter_mut().filter(|page| page[10] == 2 && page[12] > 40);
         leaves.for_each(|page| page.fill(0));
         fs::write(data, bytes).unwrap();
     };

@@ -26,7 +26,7 @@ fn log(root: &Path) -> std::path::PathBuf {
 /// Changes each page of a data file with an entry for event `number`, including older versions of the page.
 pub(crate) fn change_pages_of(data: &Path, number: u64, change: impl Fn(&mut [u8])) {
     let mut bytes = fs::read(data).unwrap();
-    for page in bytes.chunks_exact_mut(4096).skip(2) {
+    for page in bytes.as_chunks_mut::<4096>().0.iter_mut().skip(2) {
         let word = |at: usize| usize::from(u16::from_le_bytes([page[at], page[at + 1]]));
         // In a leaf, the offsets of entries begin at byte 16, and a key begins 8 bytes after its entry.
         let mut slots = (16..word(12).max(16)).step_by(2);
@@ -65,7 +65,8 @@ pub(crate) const CORRUPTIONS: &[Corruption] = &[
         make: |root| {
             change(&log(root).join("0i40/data.mdb"), |bytes| {
                 // The first page of the only overflow value.
-                let first = bytes.chunks_exact(4096).position(|page| page[10..12] == [4, 0]).unwrap();
+                let first =
+                    bytes.as_chunks::<4096>().0.iter().position(|page| page[10..12] == [4, 0]).unwrap();
                 bytes[(first + 1) * 4096..][..4096].fill(0);
             });
         },

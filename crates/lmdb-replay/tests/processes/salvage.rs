@@ -345,7 +345,7 @@ fn log_without_a_start_is_reported() {
 /// page.
 fn is_on_a_page(files: &[Vec<u8>], number: u64, value: &[u8]) -> bool {
     let key = number.to_le_bytes();
-    files.iter().flat_map(|file| file.chunks_exact(4096).skip(2).map(move |page| (file, page))).any(
+    files.iter().flat_map(|file| file.as_chunks::<4096>().0.iter().skip(2).map(move |page| (file, page))).any(
         |(file, page)| {
             let word = |at: usize| usize::from(u16::from_le_bytes([page[at], page[at + 1]]));
             let is_leaf = page[10..12] == [2, 0] && word(12) <= 4096;

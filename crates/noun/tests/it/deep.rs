@@ -65,10 +65,10 @@ fn a_doubling_bomb_stays_small() {
     let (noun, peak) = peak_bytes(|| Noun::cue_within(&bytes, &CueLimits::new(20_000)).unwrap());
     assert!(peak < 20_000, "{peak}");
     // The two nouns share no cell, and have no cached mug.
-    assert!(noun == doubled(60));
-    assert!(noun != doubled(61));
+    assert_eq!(noun, doubled(60));
+    assert_ne!(noun, doubled(61));
     let other = (0..60).fold(Noun::from(8), |half, _| Noun::cell(&half, &half));
-    assert!(noun != other);
+    assert_ne!(noun, other);
     assert_eq!(noun.mug(), doubled(60).mug());
     assert!(noun.to_string().len() < 5000);
 }
@@ -81,7 +81,7 @@ fn each_doubling_takes_one_cell() {
         let bytes = doubled(times).jam();
         let (noun, peak) = peak_bytes(|| Noun::cue(&bytes).unwrap());
         assert!(peak < 300 * times as usize, "{peak}");
-        assert!(noun == doubled(times));
+        assert_eq!(noun, doubled(times));
     });
 }
 

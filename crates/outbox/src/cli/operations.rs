@@ -159,7 +159,7 @@ impl Query {
     }
 
     async fn peek(&self, topic: &str, count: u16, after: Option<Token>) -> Result<(), Failure> {
-        let after = after.map(|token| format!("&after={token}")).unwrap_or_default();
+        let after = after.map_or_default(|token| format!("&after={token}"));
         let events = self.server.list(&format!("/admin/topics/{topic}/events?count={count}{after}")).await?;
         if self.json {
             return print(Value::from(events));

@@ -105,7 +105,7 @@ impl Guard {
         voters_seen: watch::Sender<Members>,
     ) {
         let mut answers = BTreeMap::new();
-        for round in 1_u64.. {
+        for round in 1_u64..=u64::MAX {
             let deadline = Instant::now() + PROBE_INTERVAL;
             // Until Raft has loaded the members, `peers` is empty although other voters exist.
             let has_members = raft.metrics().borrow().membership_config.log_id().is_some();

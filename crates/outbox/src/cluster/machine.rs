@@ -154,6 +154,7 @@ impl Machine {
         }
     }
 
+    #[expect(clippy::result_large_err, reason = "openraft defines the error")]
     async fn apply_proposal(&mut self, index: u64, proposal: Proposal) -> Stored<()> {
         let mut wants_snapshot = self.retention.handle_applied(index, proposal.entry_bytes());
         let Proposal { node, serial, issuer, commands, witness } = proposal;
@@ -187,6 +188,7 @@ impl Machine {
     }
 
     /// After an error, the store may be behind `progress`, so it must serve no further call.
+    #[expect(clippy::result_large_err, reason = "openraft defines the error")]
     async fn call<T: Send + 'static>(
         &self,
         call: impl FnOnce(&mut Store) -> Result<T, Error> + Send + 'static,
@@ -236,7 +238,7 @@ impl Image {
 
     fn to_snapshot(&self) -> Snapshot<Types> {
         let Progress { applied, membership, .. } = &self.progress;
-        let snapshot_id = applied.map(|id| id.to_string()).unwrap_or_default();
+        let snapshot_id = applied.map_or_default(|id| id.to_string());
         let meta = SnapshotMeta { last_log_id: *applied, last_membership: membership.clone(), snapshot_id };
         Snapshot { meta, snapshot: Box::new(Cursor::new(encode(self))) }
     }

@@ -113,7 +113,7 @@ impl ThreadStack {
 impl fmt::Display for SourceFrame {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { function, file, .. } = self;
-        let line = self.line.map(|line| format!(":{line}")).unwrap_or_default();
+        let line = self.line.map_or_default(|line| format!(":{line}"));
         if function.is_empty() { write!(f, "{file}{line}") } else { write!(f, "{function} ({file}{line})") }
     }
 }

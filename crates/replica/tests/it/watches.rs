@@ -118,7 +118,7 @@ fn dropped_calls_lose_no_event() {
                     break event;
                 }
             };
-            assert!(event.as_ref() == Ok(command));
+            assert_eq!(event.as_ref(), Ok(command));
         }
     });
 }

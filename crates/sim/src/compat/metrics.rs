@@ -58,7 +58,7 @@ impl SimulationReport {
     pub(crate) fn of(report: &CampaignReport) -> Self {
         let failure_of = |seed: u64| {
             let run = report.failed.iter().find(|run| run.seed == seed);
-            run.and_then(|run| run.failures.first()).map(ToString::to_string).unwrap_or_default()
+            run.and_then(|run| run.failures.first()).map_or_default(ToString::to_string)
         };
         let mut metrics = SimulationMetrics::default();
         let mut individual_metrics = Vec::new();

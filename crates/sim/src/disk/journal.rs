@@ -255,7 +255,7 @@ impl Disk {
     pub(super) fn crash_journal<E>(&mut self, kernel: &mut Kernel<E>, kind: CrashKind) -> Vec<PathBuf> {
         let transaction = self.journal.as_mut().and_then(|journal| journal.transaction.take());
         let (mut records, synced_count, times) =
-            transaction.map(|it| (it.records, it.synced_count, it.times)).unwrap_or_default();
+            transaction.map_or_default(|it| (it.records, it.synced_count, it.times));
         let site = ChoiceSite::CrashNames.of(self.node);
         let mut pick = |bound| kernel.choices.pick(ChoiceFamily::Disk, site, bound);
         let planned =

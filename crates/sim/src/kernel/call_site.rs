@@ -76,7 +76,7 @@ struct Frame {
 impl Frame {
     fn of(symbol: &backtrace::Symbol, directory: &Path) -> Self {
         let location = symbol.filename().zip(symbol.lineno()).map(|(file, line)| {
-            let column = symbol.colno().map(|column| format!(":{column}")).unwrap_or_default();
+            let column = symbol.colno().map_or_default(|column| format!(":{column}"));
             format!("{}:{line}{column}", file.strip_prefix(directory).unwrap_or(file).display())
         });
         Self { function: symbol.name().map_or("<unknown>".to_owned(), |name| format!("{name:#}")), location }

@@ -65,7 +65,7 @@ impl Aim {
             // An old leader writes alone.
             self.first.take_if(|(_, time)| now - *time >= FOLLOW_TIME_MAX);
             let is_second = self.first.get_or_insert((writer.0, now)).0 != writer.0;
-            self.selected = Some(writer).filter(|_| is_second == self.is_second);
+            self.selected = (is_second == self.is_second).then_some(writer);
         }
         if self.selected != Some(writer) {
             return false;

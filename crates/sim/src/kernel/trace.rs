@@ -424,13 +424,13 @@ impl Trace {
 
     /// The bytes that events moved; empty if they are not kept.
     pub(crate) fn payloads(&self) -> Payloads {
-        self.kept.as_ref().map(|kept| kept.payloads.clone()).unwrap_or_default()
+        self.kept.as_ref().map_or_default(|kept| kept.payloads.clone())
     }
 
     /// The call sites where nodes waited; empty if they are not kept.
     pub(crate) fn waits(&self) -> Vec<WaitSite> {
         let waits = self.kept.as_ref().and_then(|kept| kept.waits.as_ref());
-        waits.map(|waits| waits.sites.clone()).unwrap_or_default()
+        waits.map_or_default(|waits| waits.sites.clone())
     }
 
     /// The hash at intermediate points, if it is kept.

@@ -100,7 +100,7 @@ impl FailureDirectory {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => number += 1,
                 result => {
                     result?;
-                    let head = self.subject.as_ref().map(|it| format!("{it}\n")).unwrap_or_default();
+                    let head = self.subject.as_ref().map_or_default(|it| format!("{it}\n"));
                     return fs::write(path.join(MANIFEST), head).map(|()| path);
                 }
             }

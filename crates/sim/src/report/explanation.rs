@@ -96,7 +96,7 @@ impl<'a> Explanation<'a> {
             let _ = writeln!(text, "  these delays add up to {}", delay_text(sites.delayed));
         }
         text += &self.decisions_text();
-        let failure = self.failures.first().map(ToString::to_string).unwrap_or_default();
+        let failure = self.failures.first().map_or_default(ToString::to_string);
         let excerpter = self.outcome.report.diagnostics.excerpter;
         text.extend(self.outputs.values().map(|output| output.end_text(&failure, excerpter)));
         mask(&text) + &self.failures_text()
@@ -163,10 +163,7 @@ impl<'a> Explanation<'a> {
             ("timeline.html".to_owned(), super::html::page(&self.timeline)),
         ];
         for (node, name) in (0..).map(NodeId).zip(logs) {
-            files.push((
-                name,
-                Masked::text(&self.outputs.get(&node).map(NodeOutput::log).unwrap_or_default()),
-            ));
+            files.push((name, Masked::text(&self.outputs.get(&node).map_or_default(NodeOutput::log))));
         }
         let history = &self.outcome.report.diagnostics.history;
         let stem =

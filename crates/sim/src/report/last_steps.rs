@@ -80,7 +80,7 @@ fn members(
 ) -> Vec<NodeId> {
     let mut members: Vec<NodeId> = failure.node.into_iter().collect();
     if members.is_empty() {
-        let text = outcome.failure().map(ToString::to_string).unwrap_or_default();
+        let text = outcome.failure().map_or_default(ToString::to_string);
         let is_part = |character: char| character.is_alphanumeric() || "-_.".contains(character);
         let words: Vec<&str> = text.lines().next().unwrap_or("").split(|part| !is_part(part)).collect();
         let nodes = (0..).map(NodeId).take(timeline.nodes.len());

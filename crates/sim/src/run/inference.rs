@@ -35,7 +35,7 @@ impl Runner {
                 if whole.abandoned().is_some() {
                     return whole;
                 }
-                self.0.get_or_init(|| whole.summary.map(|summary| summary.reference).unwrap_or_default())
+                self.0.get_or_init(|| whole.summary.map_or_default(|summary| summary.reference))
             };
             return run(define, request, Some(facts));
         }

@@ -86,7 +86,7 @@ impl Round {
         let mut node = index + 1;
         while let Some(count) = self.counts.get_mut(node) {
             *count -= 1;
-            node += node & node.wrapping_neg();
+            node += node.isolate_lowest_one();
         }
     }
 
@@ -114,7 +114,7 @@ impl Round {
         self.counts = vec![0; self.slots.len() + 1];
         for node in 1..self.counts.len() {
             self.counts[node] += u32::from(self.slots[node - 1] != Self::GONE);
-            let above = node + (node & node.wrapping_neg());
+            let above = node + node.isolate_lowest_one();
             if above < self.counts.len() {
                 self.counts[above] += self.counts[node];
             }

@@ -221,6 +221,7 @@ mod tests {
 
     struct Other;
 
+    #[expect(clippy::manual_noop_waker, reason = "the waker must differ from `Waker::noop`")]
     impl Wake for Other {
         fn wake(self: Arc<Self>) {}
     }

@@ -27,7 +27,7 @@ impl Budget {
         let end_after = |reserved_ns: u64| reserved_ns.max(now_ns).saturating_add(cost_ns);
         let (order, on_failure) = (Ordering::Relaxed, Ordering::Relaxed);
         let reserved =
-            self.reserved_until_ns.fetch_update(order, on_failure, |reserved| Some(end_after(reserved)));
+            self.reserved_until_ns.try_update(order, on_failure, |reserved| Some(end_after(reserved)));
         end_after(reserved.expect("the closure of `fetch_update` must return `Some`"))
     }
 
@@ -46,7 +46,7 @@ impl Budget {
             let sum_ns = in_flight_ns.saturating_add(cost_ns);
             (in_flight_ns == 0 || sum_ns <= limit_ns).then_some(sum_ns)
         };
-        self.in_flight_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, with).is_ok()
+        self.in_flight_ns.try_update(Ordering::Relaxed, Ordering::Relaxed, with).is_ok()
     }
 
     /// Like [`Self::enter`], without a limit.

@@ -61,7 +61,7 @@ fn is_closing() -> bool {
 
 fn update(pid: u32, change: impl Fn(u64) -> u64) {
     let changed = |word| Some(u64::from(pid) << 32 | change(count_of(pid, word)));
-    let _never_fails = slot(pid).fetch_update(Ordering::AcqRel, Ordering::Acquire, changed);
+    let _never_fails = slot(pid).try_update(Ordering::AcqRel, Ordering::Acquire, changed);
 }
 
 /// The count in `word`, or 0 if it is that of another process, such as the parent of a fork.

@@ -53,7 +53,8 @@ pub(crate) fn decode(bytes: &[u8], log_id: LogId, segment: &Sealed) -> Option<Se
         && u32_at(body, 56) == segment.end_chain
         && to_u64(body.len()) == to_u64(HEADER_BYTES) + 4 * u64::from(u32_at(body, 12));
     is_of_segment.then(|| {
-        let offsets = body[HEADER_BYTES..].chunks_exact(4).map(|offset| u32_at(offset, 0)).collect();
+        let offsets =
+            body[HEADER_BYTES..].as_chunks::<4>().0.iter().map(|offset| u32_at(offset, 0)).collect();
         SegmentIndex::from_offsets(segment.first_index, offsets)
     })
 }

@@ -247,7 +247,7 @@ struct CrashContext<'a> {
 impl fmt::Display for CrashContext<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (number, op) in self.trace.iter().enumerate() {
-            let file = op.file().map(|file| file.to_string()).unwrap_or_default();
+            let file = op.file().map_or_default(|file| file.to_string());
             match op {
                 Op::WriteAt { offset, buf, .. } => {
                     writeln!(f, "{number:4} write {file} {offset}..{}", offset + buf.len() as u64)?;

@@ -161,7 +161,7 @@ fn the_files_equal_those_of_an_async_log() {
             files
         })
     };
-    assert!(files(true) == files(false));
+    assert_eq!(files(true), files(false));
 }
 
 #[test]

@@ -272,7 +272,7 @@ fn old_entries_are_read_from_the_disk() {
     store.append(&all).unwrap();
     for (low, is_on_disk) in [(12, false), (1, true)] {
         reads.store(0, SeqCst);
-        assert!(entries(&store, low, 13, None).unwrap() == all[usize::try_from(low).unwrap() - 1..]);
+        assert_eq!(entries(&store, low, 13, None).unwrap(), all[usize::try_from(low).unwrap() - 1..]);
         assert_eq!(reads.load(SeqCst) > 0, is_on_disk);
     }
 
@@ -287,7 +287,7 @@ fn old_entries_are_read_from_the_disk() {
         store.set_applied(12);
         assert_eq!(entries(&store, 1, 13, Some(0)), Err(StorageError::LogTemporarilyUnavailable.into()));
         assert_eq!(store.fetch().await.unwrap().len(), 1);
-        assert!(entries(&store, 1, 13, Some(0)).unwrap() == all[..1]);
+        assert_eq!(entries(&store, 1, 13, Some(0)).unwrap(), all[..1]);
     });
 }
 

@@ -155,7 +155,7 @@ impl Run {
                     // A wait would take the whole interval.
                     self.wal.sync().unwrap();
                 }
-                let expected = Some(ticket.index()).filter(|_| !is_truncated);
+                let expected = (!is_truncated).then_some(ticket.index());
                 assert_eq!((ticket.wait().ok(), ticket.try_outcome().unwrap().ok()), (expected, expected));
                 if !is_truncated && self.past.now().entries.contains_key(&ticket.index().get()) {
                     assert!(self.wal.durable_index() >= Some(ticket.index()));

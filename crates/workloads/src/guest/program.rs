@@ -60,7 +60,7 @@ fn exit(error: &dyn Error) -> ! {
 }
 
 pub(super) fn encode(message: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(message).expect("a message must have an encoding")
+    postcard::to_vec(message).expect("a message must have an encoding")
 }
 
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> T {

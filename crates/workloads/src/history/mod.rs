@@ -124,7 +124,7 @@ fn add_checks(parts: Vec<Part>, test: &mut Test) {
     let for_files = Rc::clone(&parts);
     test.save_history(move |lines| for_files.files(lines));
     let findings: Rc<LazyCell<Vec<Finding>, _>> = Rc::new(LazyCell::new(move || {
-        parts.check(&simulator::current().map(|simulator| simulator.judge_history()).unwrap_or_default())
+        parts.check(&simulator::current().map_or_default(|simulator| simulator.judge_history()))
     }));
     // Shrinking keeps the name of a check, so a violation cannot shrink to a lack of evidence, or to another part.
     for name in names {

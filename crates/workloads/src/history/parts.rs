@@ -113,8 +113,7 @@ impl Part {
             Ok(Some(Err(error @ CheckError::Malformed { .. }))) => (WELL_FORMED, error.to_string()),
             Ok(Some(Err(error))) => (CONCLUSIVE, error.to_string()),
             Ok(None) => {
-                let field =
-                    self.name.as_ref().map(|name| format!(", with \"part\": {name:?}")).unwrap_or_default();
+                let field = self.name.as_ref().map_or_default(|name| format!(", with \"part\": {name:?}"));
                 (
                     CONCLUSIVE,
                     format!("the history is empty: append each call to the file in $SAMESTEP_HISTORY{field}"),

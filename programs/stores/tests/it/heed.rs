@@ -4,7 +4,7 @@ use std::path::Path;
 
 use heed::byteorder::BigEndian;
 use heed::types::{U64, Unit};
-use heed::{Database, Env, EnvFlags, EnvOpenOptions};
+use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions};
 use programs_common::create_atomically;
 use programs_support::{check_store, check_store_finds};
 use samestep_workloads::oracle::{Answer, Set, SetOperation, SetOutcome};
@@ -13,7 +13,7 @@ use samestep_workloads::{Client, Fallible};
 #[derive(Clone)]
 struct Heed<const SYNCS: bool> {
     env: Env,
-    table: Database<U64<BigEndian>, Unit>,
+    table: Database<'static, U64<BigEndian>, Unit>,
 }
 
 impl<const SYNCS: bool> Client<Set> for Heed<SYNCS> {
@@ -24,9 +24,10 @@ impl<const SYNCS: bool> Client<Set> for Heed<SYNCS> {
         let env = open(path.as_ref(), flags)?;
         // The previous process may have ended between a commit and its fsync.
         env.force_sync()?;
-        let mut transaction = env.write_txn()?;
-        let table = env.create_database(&mut transaction, None)?;
-        transaction.commit()?;
+        let created = env.create_databases_and_commit(env.write_txn()?, |tables, transaction| {
+            tables.create_database(transaction, None).map(CommitOrAbort::<_, ()>::Commit)
+        });
+        let table = created?.unwrap_commit();
         Ok(Self { env, table })
     }
 

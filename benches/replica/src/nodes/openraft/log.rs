@@ -71,7 +71,7 @@ fn write(engine: &Engine, appends: &mpsc::Receiver<Append>) -> crate::Result<()>
                 let mut value = Vec::with_capacity(len + 40);
                 index += 1;
                 value.extend(index.to_le_bytes());
-                let value = postcard::to_extend(entry, value)?;
+                postcard::to_extend(entry, &mut value)?;
                 bytes += value.len();
                 records.push(BytesValue { value, ..BytesValue::new() });
             }

@@ -53,7 +53,7 @@ impl Output {
         for value in values {
             let start = self.1.len() + 4;
             self.1.resize(start, 0);
-            self.1 = postcard::to_extend(&value, std::mem::take(&mut self.1)).unwrap();
+            postcard::to_extend(&value, &mut self.1).unwrap();
             let len = (self.1.len() - start) as u32;
             self.1[start - 4..start].copy_from_slice(&len.to_le_bytes());
         }

@@ -73,7 +73,7 @@ impl Setup {
         }
         let has_users = (wants_users(settings) || has_container) && inodes.is_some();
         let simulator::Conditions { fraction, lateness, salt, time_of_day, tick_read, leap_count, leap } =
-            simulator::current().map(|it| it.conditions()).unwrap_or_default();
+            simulator::current().map_or_default(|it| it.conditions());
         let conditions = Conditions { fraction, lateness, salt, tick_read, leap_count, leap };
         let date = Date {
             node: host.epoch,

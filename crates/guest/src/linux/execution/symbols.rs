@@ -120,7 +120,7 @@ fn resolve(stack: &Stack) -> Vec<Frame> {
         let known = frames.len();
         if let Some(offset) = offset {
             backtrace::resolve(ptr::without_provenance_mut(address_of(*offset)), |symbol| {
-                let function = symbol.name().map(|name| format!("{name:#}")).unwrap_or_default();
+                let function = symbol.name().map_or_default(|name| format!("{name:#}"));
                 let line =
                     symbol.filename().zip(symbol.lineno()).map(|(path, line)| (path, line, symbol.colno()));
                 frames.push(Frame::new(function, line, &directory));
@@ -144,10 +144,7 @@ fn call_site_of_rust(frames: &[Frame]) -> CallSite {
         return CallSite { operation: String::new(), caller: UNKNOWN_CALLER.to_owned() };
     };
     let callee = frames[..index].iter().rfind(|frame| frame.is_of_library());
-    CallSite {
-        operation: callee.map(Frame::short_name).unwrap_or_default(),
-        caller: frames[index].to_string(),
-    }
+    CallSite { operation: callee.map_or_default(Frame::short_name), caller: frames[index].to_string() }
 }
 
 /// The index of the first frame that is not the kernel's.
@@ -184,7 +181,7 @@ impl Frame {
             let path = path
                 .strip_prefix(directory)
                 .map_or_else(|_| path.to_owned(), |rest| Path::new(".").join(rest));
-            let column = column.map(|column| format!(":{column}")).unwrap_or_default();
+            let column = column.map_or_default(|column| format!(":{column}"));
             format!("{}:{line}{column}", path.display())
         });
         Self { function, file: file.unwrap_or_default(), module: String::new() }

@@ -14,7 +14,7 @@ impl Date {
     pub(super) fn to_program(self, time: SystemTime) -> Duration {
         let shifted =
             time.checked_add(since_1970(self.program)).and_then(|it| it.checked_sub(since_1970(self.node)));
-        shifted.map(since_1970).unwrap_or_default()
+        shifted.map_or_default(since_1970)
     }
 
     pub(super) fn to_node(self, time: Duration) -> Option<SystemTime> {

@@ -12,9 +12,7 @@ use crate::linux::patch::stub;
 pub(super) fn address() -> Option<usize> {
     static IS_SUPPORTED: OnceLock<bool> = OnceLock::new();
     let fits = |component: u32| {
-        #[allow(unused_unsafe, reason = "the function is safe only in newer versions of Rust")]
-        // SAFETY: a CPU with `xsave` has this leaf.
-        let area = unsafe { __cpuid_count(0xD, component) };
+        let area = __cpuid_count(0xD, component);
         area.ebx + area.eax <= VECTOR_BYTES
     };
     let is_supported = IS_SUPPORTED.get_or_init(|| is_x86_feature_detected!("xsave") && (2..8).all(fits));

@@ -119,7 +119,7 @@ impl StagedLane {
             return Ok(Vec::new());
         }
         self.products = candidates.iter().map(Into::into).collect();
-        self.products = self.make_trial(spawner)?.map(|it| it.created).unwrap_or_default();
+        self.products = self.make_trial(spawner)?.map_or_default(|it| it.created);
         self.save()?;
         Ok(self.products.iter().map(Into::into).collect())
     }

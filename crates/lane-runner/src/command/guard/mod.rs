@@ -97,11 +97,10 @@ impl Guard {
     /// Whether the path of the original leads to a copy.
     #[cfg_attr(not(target_os = "linux"), expect(clippy::unused_self, reason = "there is only one guard"))]
     pub(crate) fn shows_copy(self) -> bool {
-        #[cfg(target_os = "linux")]
-        if self == Self::Mounts {
-            return true;
+        cfg_select! {
+            target_os = "linux" => self == Self::Mounts,
+            _ => false,
         }
-        false
     }
 
     /// Shows the installed directories in the copies. There are none unless [`Self::shows_copy`].

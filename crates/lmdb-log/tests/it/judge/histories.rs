@@ -5,7 +5,10 @@ use std::ops::Bound;
 use std::path::Path;
 
 use heed::types::Bytes;
-use heed::{CompactionOption, Database, DatabaseFlags, Env, EnvFlags, MdbError, PutFlags, RwTxn, WithoutTls};
+use heed::{
+    CommitOrAbort, CompactionOption, Database, DatabaseFlags, Env, EnvFlags, MdbError, PutFlags, RwTxn,
+    WithoutTls,
+};
 use samestep_lmdb_log::lock::{self, ProcessIds};
 use samestep_lmdb_log::{DataFile, EpochWriter, Layout, WriteOptions, structure};
 use samestep_test_support::lmdb::Lcg;
@@ -42,11 +45,11 @@ fn only_a_table_with_duplicates_may_have_inexact_counts() {
     for flags in [DatabaseFlags::DUP_SORT, DatabaseFlags::empty()] {
         let dir = scratch();
         let env = open(dir.path(), EnvFlags::empty()).unwrap();
-        let mut transaction = env.write_txn().unwrap();
-        let mut options = env.database_options().types::<Bytes, Bytes>();
-        let table = options.name("counts").flags(flags).create(&mut transaction).unwrap();
-        table.put(&mut transaction, b"key", b"value").unwrap();
-        transaction.commit().unwrap();
+        super::write(&env, |tables, transaction| {
+            let mut options = tables.database_options().types::<Bytes, Bytes>();
+            let table = options.name("counts").flags(flags).create(transaction).unwrap();
+            table.put(transaction, b"key", b"value").unwrap();
+        });
         drop(env);
         let path = dir.path().join("data.mdb");
         let sound = std::fs::read(&path).unwrap();
@@ -67,9 +70,13 @@ fn compare(env: &Env<WithoutTls>, path: &Path, case: &str) {
     let file = DataFile::open(path).unwrap_or_else(|error| panic!("{case}: {error}"));
     let structure = structure::check(&file).unwrap();
     assert_eq!(structure.damages, [], "{case}");
-    let transaction = env.read_txn().unwrap();
     for (name, table) in structure.tables.into_iter().filter(|(name, _)| !name.starts_with(b"by-")) {
-        let database = env.open_database::<Bytes, Bytes>(&transaction, str::from_utf8(&name).ok()).unwrap();
+        let opened = env.open_databases_and_commit(env.read_txn().unwrap(), |tables, transaction| {
+            tables
+                .open_database::<Bytes, Bytes>(transaction, str::from_utf8(&name).ok())
+                .map(CommitOrAbort::<_, ()>::Commit)
+        });
+        let (database, transaction) = (opened.unwrap().unwrap_commit(), env.read_txn().unwrap());
         let expected: Vec<_> = database.unwrap().iter(&transaction).unwrap().map(Result::unwrap).collect();
         let pairs = file.pairs(table).unwrap_or_else(|error| panic!("{case}: {error}"));
         assert!(pairs.iter().map(|(key, value)| (&key[..], &value[..])).eq(expected), "{case}");
@@ -86,14 +93,14 @@ pub(super) fn write_history(
 ) {
     let mut history =
         History { random: Lcg(seed), keys: [3, 40, 3000][usize::try_from(seed % 3).unwrap()], last: 0 };
-    let mut transaction = env.write_txn().unwrap();
-    let mut tables = BTreeMap::new();
-    for (name, flags) in TABLES {
-        let mut options = env.database_options().types::<Bytes, Bytes>();
-        let table = options.name(name).flags(DatabaseFlags::from_bits_retain(flags)).create(&mut transaction);
-        tables.insert(name, (table.unwrap(), flags));
-    }
-    transaction.commit().unwrap();
+    let created = super::write(env, |tables, transaction| {
+        TABLES.map(|(name, flags)| {
+            let mut options = tables.database_options().types::<Bytes, Bytes>();
+            options.name(name).flags(DatabaseFlags::from_bits_retain(flags)).create(transaction).unwrap()
+        })
+    });
+    let tables: BTreeMap<_, _> =
+        TABLES.into_iter().zip(created).map(|((name, flags), table)| (name, (table, flags))).collect();
     let mut reader = None;
     for number in 0..transactions {
         // A reader keeps LMDB from reusing pages, so the lists of free pages pile up.

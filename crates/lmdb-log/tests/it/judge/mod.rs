@@ -19,6 +19,17 @@ pub(crate) fn open(dir: &Path, flags: EnvFlags) -> heed::Result<Env<WithoutTls>>
     unsafe { options.open(dir) }
 }
 
+/// Runs `body` in a write transaction that may create tables, and commits it.
+pub(crate) fn write<'e, T, D: heed::OnCommit>(
+    env: &'e Env<T>,
+    body: impl FnOnce(&heed::DatabaseOpener<'e, T>, &mut heed::RwTxn<'e>) -> D,
+) -> D::Committed {
+    let written = env.create_databases_and_commit(env.write_txn().unwrap(), |tables, transaction| {
+        heed::Result::Ok(heed::CommitOrAbort::<_, ()>::Commit(body(tables, transaction)))
+    });
+    written.unwrap().unwrap_commit()
+}
+
 /// A directory in memory if there is one, because the writer syncs each of its many transactions.
 fn scratch() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()

@@ -133,7 +133,7 @@ fn check_accounts<'a, A: Ord + fmt::Debug>(
     let mut invented = Finding::new(Anomaly::Invented, "accounts were read but not created");
     let mut duplicated = Finding::new(Anomaly::Duplicated, "accounts are duplicated");
     // A lost account leaves this set, so that many short reads do not each visit all accounts.
-    let mut pending = creation.map(|creation| creation.accounts.clone()).unwrap_or_default();
+    let mut pending = creation.map_or_default(|creation| creation.accounts.clone());
     for read in reads {
         let id = read.span.id;
         let mut accounts = BTreeSet::new();

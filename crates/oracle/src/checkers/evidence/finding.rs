@@ -45,7 +45,7 @@ impl<'a, V: Ord + fmt::Debug> Finding<'a, V> {
     ) -> Option<Violation> {
         let (sentence, calls) = self.example?;
         let count = self.values.len();
-        let total = total.map(|total| format!(" of {total}")).unwrap_or_default();
+        let total = total.map_or_default(|total| format!(" of {total}"));
         let listed: Vec<String> =
             self.values.iter().take(LISTED_VALUES_MAX).map(|value| Brief(value).to_string()).collect();
         let rest = if count > listed.len() { ", .." } else { "" };

@@ -66,7 +66,7 @@ impl Identity {
             let metrics = raft.borrow();
             (Arc::clone(&metrics.membership_config), metrics.last_log_index)
         };
-        let (membership, last_index) = self.0.raft.get().map(read).unwrap_or_default();
+        let (membership, last_index) = self.0.raft.get().map_or_default(read);
         let cluster = match self.lock().cluster {
             // This node has won the first election.
             ClusterIdentity::Undecided if last_index > Some(0) => ClusterIdentity::Founded,

@@ -103,7 +103,7 @@ impl Schedule {
         Self {
             facts,
             corpora,
-            parked: starts.as_ref().map(|it| Parked::new(master_seed, &it.points)).unwrap_or_default(),
+            parked: starts.as_ref().map_or_default(|it| Parked::new(master_seed, &it.points)),
             wakes: Wakes::default(),
             shares,
             starts,

@@ -89,7 +89,7 @@ impl Original {
     ) -> Result<Vec<ExportedDisk>, Box<dyn Error>> {
         let past = &self.instants[..self.instants.partition_point(|(instant, _)| *instant <= time)];
         let &(instant, count) = past.last().ok_or_else(|| {
-            let first = self.instants.first().map(|(first, _)| *first).unwrap_or_default();
+            let first = self.instants.first().map_or_default(|(first, _)| *first);
             format!("this run is too long to find a time before {first:?}: choose a later one")
         })?;
         if instant.is_zero() && time < self.end.time {

@@ -78,7 +78,7 @@ impl Asker<'_> {
     /// Replaces the place of `event`, and adds those of other threads. `time` is the heading of the whole stacks.
     fn locate(&mut self, time: &str, moment: Moment, length: Duration, event: &mut ThreadEvent) {
         // In the middle of a stall, the other threads are in the wait that it outlasts. The run may be over by then.
-        let waits = Some(length / 2).filter(|_| length >= LONG_STALL).into_iter().chain([Duration::ZERO]);
+        let waits = (length >= LONG_STALL).then_some(length / 2).into_iter().chain([Duration::ZERO]);
         let (mut after, mut answer) = (Duration::ZERO, Answer::default());
         for wait in waits {
             if answer.stacks.is_empty() {

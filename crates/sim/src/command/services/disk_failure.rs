@@ -55,7 +55,7 @@ impl Operator {
         let is_alone = schedule.seeded_index(2)? == 0;
         let acts = decider.happens(Chance::ALWAYS)?;
         let restarts = decider.happens(Chance::ALWAYS)? && (self.may_kill || self.may_shut_down);
-        let restart = Some((self.draw_stop(&decider)?, last)).filter(|_| restarts);
+        let restart = restarts.then_some((self.draw_stop(&decider)?, last));
         acts.then(|| Plan {
             failure: *failure,
             service,

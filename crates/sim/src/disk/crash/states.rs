@@ -181,7 +181,7 @@ impl States {
 
 /// A hash of the path and the permissions of an entry.
 pub(in crate::disk) fn key_of(tree: &Tree, path: &Path, inode: Option<InodeId>) -> u64 {
-    let (mode, owner) = inode.map(|inode| tree.permissions(inode)).unwrap_or_default();
+    let (mode, owner) = inode.map_or_default(|inode| tree.permissions(inode));
     hash_of(path)
         ^ u64::from(mode)
         ^ owner.map_or(0, |it| u64::from(it.user) << 12 ^ u64::from(it.group) << 32)

@@ -32,7 +32,7 @@ impl Network {
             format!("; a partition cuts off {name}")
         } else if own.tcp_state == TcpState::Failed(ErrorKind::ConnectionRefused) {
             let listeners = self.describe_listeners(peer.node, peer.address);
-            listeners.map(|listeners| format!("; {name} listens on {listeners}")).unwrap_or_default()
+            listeners.map_or_default(|listeners| format!("; {name} listens on {listeners}"))
         } else {
             String::new()
         };

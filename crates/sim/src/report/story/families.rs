@@ -49,7 +49,7 @@ fn entry(faults: &[Fault<'_>], names: &Names<'_>) -> Entry {
     };
     let text = format!("{on}{what}{count} until {}", seconds(last.time));
     let example = |which: &str, fault: &FaultEvent| {
-        let on = fault.node.map(|node| format!(" on {}", names.of(node))).unwrap_or_default();
+        let on = fault.node.map_or_default(|node| format!(" on {}", names.of(node)));
         format!("the {which}{on}: {}", detail(fault, names))
     };
     let details = match (kind, first.family) {

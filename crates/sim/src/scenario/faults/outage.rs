@@ -99,7 +99,7 @@ impl Outages {
         index: usize,
         keeps_majority: bool,
     ) -> Option<()> {
-        let cluster = Some(decider.cluster()).filter(|_| self.families.contains(&FaultFamily::Crash))?;
+        let cluster = self.families.contains(&FaultFamily::Crash).then_some(decider.cluster())?;
         let beyond_minority =
             || (!keeps_majority && self.limits.allows_outage(cluster, index)).then(|| vec![index]);
         let victims = self.limits.victims(cluster, index, false).or_else(beyond_minority)?;

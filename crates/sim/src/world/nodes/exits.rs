@@ -46,7 +46,7 @@ impl WorldState {
         for Waiting { at, endpoints, record } in std::mem::take(&mut self.programs.waiting) {
             if self.is_calm() && !endpoints.iter().any(|it| self.kernel.refusals.has_opened(*it, at)) {
                 let (node, port) = endpoints[0];
-                let port = port.map(|port| format!(":{port}")).unwrap_or_default();
+                let port = port.map_or_default(|port| format!(":{port}"));
                 let name = &self.nodes.get(node).name;
                 let reason = format!(
                     "no fault has acted, and {name}{port} has never accepted its connection{NO_EXCUSE}"

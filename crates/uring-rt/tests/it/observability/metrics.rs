@@ -240,7 +240,7 @@ fn unresponsive_shard_is_reported_as_down() {
                 let (samples, tasks) = for_samples.recv().await.unwrap();
                 client.join().unwrap();
                 assert_eq!([of_shard(&samples, "up", "0"), of_shard(&samples, "up", "1")], [1, 0]);
-                assert!(samples.keys().filter(|(_, labels)| labels[0].1 == "1").count() == 1);
+                assert_eq!(samples.keys().filter(|(_, labels)| labels[0].1 == "1").count(), 1);
                 assert!(tasks.contains("shard 1 did not answer in time\n"), "{tasks}");
                 stop.send(()).unwrap();
                 busy.await.unwrap().unwrap();

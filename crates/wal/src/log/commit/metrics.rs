@@ -178,7 +178,7 @@ impl std::fmt::Debug for Histogram {
 }
 
 fn bucket_of(value: u64) -> usize {
-    (u64::BITS - value.leading_zeros()) as usize
+    value.bit_width() as usize
 }
 
 fn bucket_max(bucket: usize) -> u64 {

@@ -189,7 +189,7 @@ impl Spare {
     pub(in crate::log) fn give_up(&mut self, active: SegmentId) -> Option<FileName> {
         match std::mem::take(self) {
             Self::Filling(Filling { id, .. }) | Self::Ready { id, .. } | Self::Failed { id } => {
-                Some(FileName::Segment(id)).filter(|_| id > active)
+                (id > active).then_some(FileName::Segment(id))
             }
             Self::None | Self::Foreign { .. } => None,
         }

@@ -97,8 +97,7 @@ impl Reporter {
         if let (RunError::Deadlock { .. }, Some(simulator)) = (&error, &self.simulator) {
             simulator.note_deadlock();
         }
-        let source =
-            std::error::Error::source(&error).map(|source| format!(": {source}")).unwrap_or_default();
+        let source = std::error::Error::source(&error).map_or_default(|source| format!(": {source}"));
         let message = match &error {
             // A service has no setting for the limit.
             RunError::Stuck { caller, limit } if self.is_service => {

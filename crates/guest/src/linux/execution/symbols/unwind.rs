@@ -176,14 +176,13 @@ impl Module {
             let name = name.map(str::to_owned).or_else(|| symbol().map(str::to_owned));
             let function = name
                 // The demangler takes a short name in C for a type.
-                .map(|name| {
+                .map_or_default(|name| {
                     if name.starts_with('_') {
                         format!("{:#}", backtrace::SymbolName::new(name.as_bytes()))
                     } else {
                         name
                     }
-                })
-                .unwrap_or_default();
+                });
             let line = location.and_then(|it| Some((Path::new(it.file?), it.line?, it.column)));
             Frame::new(function, line, directory).within(&self.file.name(), address)
         };

@@ -25,7 +25,7 @@ pub(in crate::linux::sys) fn install_panic_hook() {
                 let text = payload.downcast_ref::<&str>().copied();
                 let text = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
                 let ((id, thread), message) = (caller(), text.unwrap_or("Box<dyn Any>").to_owned());
-                let location = panic.location().map(ToString::to_string).unwrap_or_default();
+                let location = panic.location().map_or_default(ToString::to_string);
                 process::report(Report::Panicked { id, thread, location, message });
             });
         }

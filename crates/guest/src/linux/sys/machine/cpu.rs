@@ -15,9 +15,7 @@ type Leaf = [u32; 4];
 /// The leaves of [`FEATURES`] on the host.
 static HOST: LazyLock<[Leaf; 3]> = LazyLock::new(|| {
     FEATURES.map(|(leaf, _)| {
-        #[allow(unused_unsafe, reason = "the function is unsafe before Rust 1.94")]
-        // SAFETY: each x86-64 has the instruction.
-        let result = unsafe { __cpuid_count(leaf, 0) };
+        let result = __cpuid_count(leaf, 0);
         [0, result.ebx, result.ecx, result.edx]
     })
 });

@@ -60,7 +60,7 @@ impl Kind {
 
     /// The tape of a run with the start and the point of `outline`, whose seed draws all other decisions.
     pub(super) fn tape(&self, outline: Outline, sites: Tape) -> Option<Tape> {
-        let mut tape = self.assignment.map(Assignment::tape).unwrap_or_default();
+        let mut tape = self.assignment.map_or_default(Assignment::tape);
         tape.extend(&self.settings);
         tape.extend(sites);
         tape.insert(branch_key(0), 0);

@@ -28,7 +28,7 @@ impl System {
         let signs = [lasts.then_some("lasting"), has_answers.then_some("answers")];
         Self {
             work: signs.into_iter().flatten().map(str::to_owned).collect(),
-            members: without_faults.summary.as_ref().map(|it| it.members.clone()).unwrap_or_default(),
+            members: without_faults.summary.as_ref().map_or_default(|it| it.members.clone()),
             parts: without_faults.parts.clone(),
             admitted: without_faults.admitted.clone(),
             seen: without_faults.report.seen.clone(),

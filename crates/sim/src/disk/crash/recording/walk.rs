@@ -142,8 +142,7 @@ impl<'a> Walk<'a> {
     pub fn lost_and_kept(&self, plan: Plan, path: &Path) -> [Vec<Range<u64>>; 2] {
         let tree = &self.disk.tree;
         let file = tree.peek(path).filter(|inode| tree.has_file(*inode));
-        file.map(|inode| tree.file(inode).contents.lost_and_kept(plan.fate_of(inode), true))
-            .unwrap_or_default()
+        file.map_or_default(|inode| tree.file(inode).contents.lost_and_kept(plan.fate_of(inode), true))
     }
 
     /// The whole disk after one of them.

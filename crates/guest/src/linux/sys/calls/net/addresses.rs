@@ -35,7 +35,7 @@ pub(super) fn write(
         Some(Address::Internet(value)) if family == Family::V6 => {
             encode(&Address::Internet((IpAddr::V6(as_v6(value.ip())), value.port()).into()))
         }
-        _ => value.map(encode).unwrap_or_default(),
+        _ => value.map_or_default(encode),
     };
     address
         .optional()

@@ -149,15 +149,13 @@ pub(crate) fn receive_message(
         if !rights.is_empty() {
             control = encode(libc::SOL_SOCKET, libc::SCM_RIGHTS, rights.as_flattened());
         }
-        for (level, kind, data) in received.header.map(|header| describe(file, header)).unwrap_or_default() {
+        for (level, kind, data) in received.header.map_or_default(|header| describe(file, header)) {
             // A message is cut to the space that is left, if its head fits.
             let space = control_buffer.length.saturating_sub(control.len()).checked_sub(CONTROL_HEAD_BYTES);
             if space.is_none_or(|space| space < data.len()) {
                 receipt.flags |= libc::MSG_CTRUNC;
             }
-            control.extend(
-                space.map(|space| encode(level, kind, &data[..space.min(data.len())])).unwrap_or_default(),
-            );
+            control.extend(space.map_or_default(|space| encode(level, kind, &data[..space.min(data.len())])));
         }
         receipt.control_length = control_buffer.base.write_bytes(&control, control_buffer.length)?;
         Ok(receipt)

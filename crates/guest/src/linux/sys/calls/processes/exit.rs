@@ -13,7 +13,10 @@ use crate::linux::sys::machine::{fibers, personality};
 use crate::linux::wire::{Errno, ProcessStep};
 
 pub(crate) fn exit(code: i32) -> Result<(), Errno> {
-    if personality().has_processes { end_thread(code) } else { threads::end_native_thread() }
+    if personality().has_processes {
+        end_thread(code)
+    }
+    threads::end_native_thread()
 }
 
 pub(crate) fn exit_group(code: i32) -> Result<(), Errno> {
@@ -59,7 +62,7 @@ pub(crate) fn waitid(
     }
     let describe =
         |(id, change): (u32, Change)| SignalInfo::new(libc::SIGCHLD.to_le_bytes()[0], change.origin(id));
-    info.write_optional(found.map(describe).unwrap_or_default())?;
+    info.write_optional(found.map_or_default(describe))?;
     usage.write_optional(libc::rusage::zeroed())
 }
 

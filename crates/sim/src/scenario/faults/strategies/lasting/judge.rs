@@ -180,7 +180,7 @@ async fn next_cured<'a>(
                 |it: &Seen| it.name == now.name && successes(now, &before) == now.duty.count - it.duty.count;
             let Some(index) = starved.iter().position(is_same) else { continue };
             resumed.entry(index).or_insert(now.duty.last);
-            cured = cured.max(Some(index).filter(|_| successes(now, &before) >= count));
+            cured = cured.max((successes(now, &before) >= count).then_some(index));
         }
     }
     cured.map(|index| (&starved[index], resumed[&index]))
