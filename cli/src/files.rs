@@ -264,7 +264,7 @@ pub(crate) fn read_json(path: &Path) -> Result<Value> {
 /// Keeps a link in the last component, because relative paths of a Compose file begin beside the link.
 fn in_canonical_directory(path: &Path) -> PathBuf {
     let directory = path.parent().and_then(|it| it.canonicalize().ok());
-    directory.zip(path.file_name()).map(|(directory, name)| directory.join(name)).unwrap_or_default()
+    directory.zip(path.file_name()).map_or_default(|(directory, name)| directory.join(name))
 }
 
 /// The relative path between two directories. `None` if one is missing.

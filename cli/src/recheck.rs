@@ -107,7 +107,7 @@ pub(crate) fn notes(results: &[SavedResult], replays_lines: bool) -> Vec<Note> {
 
 fn result_text(SavedResult { message, recheck, .. }: &SavedResult) -> String {
     let name: String = message.chars().take(MESSAGE_LETTERS_MAX).collect();
-    let doubt = doubt(recheck).map(|doubt| format!(" {doubt}")).unwrap_or_default();
+    let doubt = doubt(recheck).map_or_default(|doubt| format!(" {doubt}"));
     format!("The saved failure ({name}) {}{doubt}", evidence(recheck))
 }
 

@@ -68,5 +68,5 @@ pub(crate) fn print_log_line(line: LogLine<'_>) {
 /// The files to look at next. Empty if the run has none.
 pub(crate) fn files_text(directory: Option<&impl AsRef<Path>>) -> String {
     let lines = |directory| format!("  the logs, report.txt and timeline.html are in {directory}\n");
-    directory.map(|directory| lines(directory.as_ref().display())).unwrap_or_default()
+    directory.map_or_default(|directory| lines(directory.as_ref().display()))
 }

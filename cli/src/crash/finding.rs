@@ -190,8 +190,7 @@ impl<'a> Finding<'a> {
 
     /// The calls that have led to the state of the first suspect.
     fn calls(&self) -> Vec<String> {
-        let mut steps =
-            self.suspects.first().map(|path| calls::history(self.steps(), path)).unwrap_or_default();
+        let mut steps = self.suspects.first().map_or_default(|path| calls::history(self.steps(), path));
         if !steps.iter().any(|step| calls::is_change(step)) {
             steps =
                 self.steps().iter().filter(|step| calls::is_change(step) || calls::is_sync(step)).collect();
@@ -220,7 +219,7 @@ impl<'a> Finding<'a> {
     }
 
     fn lost_and_kept(&self, path: &Path) -> [Vec<Range<u64>>; 2] {
-        self.walk.as_ref().map(|walk| walk.lost_and_kept(self.scene.plan, path)).unwrap_or_default()
+        self.walk.as_ref().map_or_default(|walk| walk.lost_and_kept(self.scene.plan, path))
     }
 
     /// The fate of the unsynced writes to each suspect, if any is lost.

@@ -142,7 +142,7 @@ impl Coverage {
 }
 
 fn symptom_of(baseline: &Baseline, check: &Run) -> Option<Symptom> {
-    Symptom::of(check, baseline.check.as_ref().map(Run::streams).unwrap_or_default())
+    Symptom::of(check, baseline.check.as_ref().map_or_default(Run::streams))
 }
 
 fn seen_part(moment: Moment, footprint: &Footprint) -> Moment {

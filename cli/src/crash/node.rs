@@ -177,7 +177,7 @@ impl Node {
                     .env("SAMESTEP_STDERR", format!("/{}", OUTPUTS[1]))
                     .env(
                         "SAMESTEP_EXIT_CODE",
-                        aftermath.moment.exit_code.map(|it| it.to_string()).unwrap_or_default(),
+                        aftermath.moment.exit_code.map_or_default(|it| it.to_string()),
                     );
                 (program, self.check_limit)
             }
@@ -324,7 +324,7 @@ impl Symptom {
     pub(super) fn of(run: &Run, passing: [&[u8]; 2]) -> Option<Self> {
         (run.exit_code != Some(0) || run.has_detector_report()).then(|| {
             let error = samestep_compose::error_in(run.streams(), passing);
-            let (key, line) = error.map(|(key, line)| (key, format!(": {line}"))).unwrap_or_default();
+            let (key, line) = error.map_or_default(|(key, line)| (key, format!(": {line}")));
             Self {
                 message: run.ending() + &line,
                 key: run.ending() + &key,

@@ -9,7 +9,7 @@ pub(super) fn linker_flags(go: &str, subject: &Subject) -> Vec<String> {
     // `go env -w` can have set the variable. The build reports any error of the tool.
     let mut command = Command::new(go);
     command.args(["env", "GOFLAGS"]).current_dir(&subject.directory).env("PATH", &subject.searched);
-    with_symbols(&String::from_utf8_lossy(&command.output().map(|it| it.stdout).unwrap_or_default()))
+    with_symbols(&String::from_utf8_lossy(&command.output().map_or_default(|it| it.stdout)))
 }
 
 /// Whether this flag of a test binary names a path for its results. Such a path can be in a directory that Go has removed.

@@ -105,7 +105,7 @@ fn repeat(
         ));
     }
     let (line, directory) = saved_in(args.failure.as_ref())?;
-    let delay = args.delay.map(|it| format!(" --delay {it:?}")).unwrap_or_default();
+    let delay = args.delay.map_or_default(|it| format!(" --delay {it:?}"));
     let replayer = format!("samestep replay {}{delay}", word(args.failure.as_ref()));
     let (searcher, setup) = (setup.longer_search(), grown.as_ref().unwrap_or(setup));
     let (project, output) = (setup.project(program)?, setup.output(program, directory)?);

@@ -19,7 +19,7 @@ pub(crate) fn of(inputs: &[Input]) -> Report {
         date: all().map(|it| &it.date).max().cloned().unwrap_or_default(),
         images: all().flat_map(|it| it.images.clone()).collect(),
         shards: all().map(Report::summary).collect(),
-        project: named.or(all().next()).map(|it| it.project.clone()).unwrap_or_default(),
+        project: named.or(all().next()).map_or_default(|it| it.project.clone()),
         replayer: named.map_or("samestep replay", |it| &it.replayer).to_owned(),
         abandoned: grouped(
             all().flat_map(|it| it.abandoned.clone()),

@@ -197,7 +197,7 @@ impl Report {
 
     pub(crate) fn summary(&self) -> ShardSummary {
         ShardSummary {
-            shard: self.shard.as_ref().map(|it| format!("{}/{}", it.number, it.count)).unwrap_or_default(),
+            shard: self.shard.as_ref().map_or_default(|it| format!("{}/{}", it.number, it.count)),
             date: self.date.clone(),
             master_seed: self.master_seed.clone(),
             runs: self.runs,
@@ -276,8 +276,7 @@ impl Report {
                             command::delay_text(micros)
                         ),
                     };
-                    let tests =
-                        self.tests.map(|it| format!(". In a run without delays, {it}")).unwrap_or_default();
+                    let tests = self.tests.map_or_default(|it| format!(". In a run without delays, {it}"));
                     let whole = match self.evidence.branched_runs {
                         0 => String::new(),
                         count => format!(

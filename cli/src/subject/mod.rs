@@ -108,7 +108,7 @@ impl Subject {
         // The quotes of the whole command can split a value.
         let words: Vec<Value> =
             shlex::split(&self.command).iter().flatten().map(|word| saved(word)).collect();
-        let input = self.input.as_deref().map(latin_1).unwrap_or_default();
+        let input = self.input.as_deref().map_or_default(latin_1);
         Ok(json!({
             "version": 1,
             "hidden": texts(&self.hidden),

@@ -30,7 +30,7 @@ pub(super) enum Cause {
     NoManifest,
     #[error(
         "its archive has only {found}{}: save this image under its own name, or correct `x-samestep.images`",
-        sharer.as_ref().map(|name| format!(", and is also the archive of {name}")).unwrap_or_default()
+        sharer.as_ref().map_or_default(|name| format!(", and is also the archive of {name}"))
     )]
     OtherImage { found: String, sharer: Option<String> },
     #[error(

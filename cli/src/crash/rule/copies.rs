@@ -97,7 +97,7 @@ fn copies_of<'a, 'b>(
 ) -> Vec<&'a Written<'b>> {
     let Baseline { old, new, appended, .. } = baseline;
     let is_gone = new.get(source).is_none_or(|it| len_of(*it) == 0);
-    let kept: Set = written.get(source).map(|it| &it.pieces & sample).unwrap_or_default();
+    let kept: Set = written.get(source).map_or_default(|it| &it.pieces & sample);
     let vanished = sample - &kept;
     let is_largely_gone = is_gone || vanished.len() > kept.len();
     let others = || written.values().filter(|it| it.path != source);

@@ -113,7 +113,7 @@ impl Causes {
 pub(super) fn key_of(baseline: &Baseline, suspect: Option<&Suspect>) -> Key {
     let key =
         |it: &Suspect| (patterns::of_path(baseline, &it.path), it.mistake.filter(|it| !it.is_in_place()));
-    suspect.map(key).unwrap_or_default()
+    suspect.map_or_default(key)
 }
 
 /// Further files with the same mistake are listed under the last cause. A formatter makes one mistake in all its files.

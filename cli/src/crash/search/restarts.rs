@@ -155,7 +155,7 @@ impl Restarts {
             Difference::Leaves(path, ending) => format!(
                 "if {event}, the next run leaves {} with other contents than it does without a crash{}. {}",
                 baseline.subject().show(&path),
-                ending.map(|it| format!(", and {it}")).unwrap_or_default(),
+                ending.map_or_default(|it| format!(", and {it}")),
                 gaps::advice_on_check(baseline, Some(&path))
             ),
         });

@@ -43,7 +43,7 @@ pub(crate) fn echo_socket(address: SocketAddr) -> WebSocket<TcpStream> {
     let (mut socket, _) = tungstenite::client(format!("ws://{address}/echo"), connect(address)).unwrap();
     for message in [Message::text("hello"), Message::binary((0..=250).collect::<Vec<u8>>().repeat(2000))] {
         socket.send(message.clone()).unwrap();
-        assert!(socket.read().unwrap() == message);
+        assert_eq!(socket.read().unwrap(), message);
     }
     socket
 }

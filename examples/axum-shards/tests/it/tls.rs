@@ -53,7 +53,7 @@ fn requests_and_websockets_use_tls() {
         let (mut socket, _) = tungstenite::client("wss://localhost/echo", stream).unwrap();
         let message = tungstenite::Message::binary(vec![7; LENGTH]);
         socket.send(message.clone()).unwrap();
-        assert!(socket.read().unwrap() == message);
+        assert_eq!(socket.read().unwrap(), message);
 
         let mut stream = handshake(server.address, &client, "h2");
         stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();

@@ -33,7 +33,7 @@ fn a_pipeline_is_answered_in_order_until_a_request_is_refused() {
 
     let (mut client, value) = (server.connect(), "x".repeat(1_000_000));
     assert_eq!(client.call(&["SET", "large", &value]).unwrap(), "+OK");
-    assert!(client.call(&["GET", "large"]).unwrap() == value);
+    assert_eq!(client.call(&["GET", "large"]).unwrap(), value);
 
     assert_eq!(client.call(&["HELLO", "3"]).unwrap(), "%1");
     assert_eq!([client.reply().unwrap(), client.reply().unwrap()], ["proto", ":3"]);

@@ -38,8 +38,8 @@ fn a_subscriber_can_ping_and_change_its_subscriptions() {
             ("GET a", &["-ERR"]),
         ],
     );
-    let writes = ["SET b 1", "SET user:7 2", "SET ab 3", "SET a 4", "SET user 5", "SET b 6"];
-    check(&mut writer, &writes.map(|write| (write, &["+OK"][..])));
+    let changes = ["SET b 1", "SET user:7 2", "SET ab 3", "SET a 4", "SET user 5", "SET b 6"];
+    check(&mut writer, &changes.map(|write| (write, &["+OK"][..])));
     writer.call(&["DEL", "a"]).unwrap();
     for expected in ["message b 1", "pmessage user:* user:7 2", "message a 4", "message b 6", "message a $-1"]
     {

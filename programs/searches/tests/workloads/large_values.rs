@@ -48,7 +48,7 @@ async fn serve(node: SimContext, map: Rc<RefCell<BTreeMap<String, u64>>>, limit:
             let (client, peer) = (Connection(stream), format!("kv-{}", 1 - server.number()));
             while let Ok(request) = client.receive().await {
                 let reply = match request.split_once(' ') {
-                    None => map.borrow().get(&request).map(u64::to_string).unwrap_or_default(),
+                    None => map.borrow().get(&request).map_or_default(u64::to_string),
                     Some(("copy", _)) => String::new(),
                     Some((key, value)) => {
                         let copy = async {

@@ -28,7 +28,7 @@ fn assert_passes(seeds: usize, define: impl Fn(&mut Test) + Send + Sync) -> Stri
 #[track_caller]
 fn assert_finds(seeds: usize, text: &str, define: impl Fn(&mut Test) + Send + Sync) -> String {
     let report = search(seeds).stop_at_first_failure().report(define);
-    let failure = report.failures().next().map(ToString::to_string).unwrap_or_default();
+    let failure = report.failures().next().map_or_default(ToString::to_string);
     assert!(failure.contains(text), "expected {text:?}: {}", report.text());
     failure
 }

@@ -33,7 +33,7 @@ pub(super) fn add(test: &mut Test) {
 }
 
 fn key(number: u64) -> &'static str {
-    ["count:a", "count:b", "counter"][number as usize % 3]
+    ["count:a", "count:b", "counter"][(number % 3) as usize]
 }
 
 async fn writer(node: SimContext, writes: Rc<RefCell<Writes>>) -> Fallible {
