@@ -160,7 +160,8 @@ pub(crate) fn record_test(words: &[String]) -> Result<u8> {
     } else {
         name.rsplit_once('-').map_or(name, |(stem, _)| stem).clone_into(&mut program.name);
         // The target directory also has the executables of the package, and its temporary files.
-        program.shares.extend(binary.ancestors().nth(3).map(Path::to_owned));
+        let profile = binary.ancestors().find(|it| it.join(".cargo-lock").exists());
+        program.shares.extend(profile.map_or(binary.parent(), Path::parent).map(Path::to_owned));
         directory.ancestors().find(|it| it.join("Cargo.lock").exists())
     };
     program.shares.push(top.unwrap_or(&directory).to_owned());

@@ -62,18 +62,15 @@ fn limit_a_rate() -> Fallible {
 
 /// Compares the answers of sysinfo, which reads `/proc`, with those of the standard library.
 fn describe_the_machine() -> Fallible {
-    let system = System::new_all();
+    let system = System::new_all()?;
     assert!(system.cpus().len() >= thread::available_parallelism()?.get());
     assert!((1..=system.total_memory()).contains(&system.available_memory()));
-    assert_eq!(
-        System::host_name().ok_or("no host name")?,
-        fs::read_to_string("/proc/sys/kernel/hostname")?.trim()
-    );
+    assert_eq!(System::host_name()?, fs::read_to_string("/proc/sys/kernel/hostname")?.trim());
     let own = system.process(sysinfo::get_current_pid()?).ok_or("this process is not listed")?;
     assert_eq!(own.cmd(), env::args_os().collect::<Vec<_>>());
     assert!(own.memory() > 0);
-    let (start, uptime) = (Instant::now(), System::uptime());
+    let (start, uptime) = (Instant::now(), System::uptime()?);
     thread::sleep(Duration::from_secs(3));
-    assert!((2..=start.elapsed().as_secs() + 1).contains(&(System::uptime() - uptime)));
+    assert!((2..=start.elapsed().as_secs() + 1).contains(&(System::uptime()? - uptime)));
     Ok(())
 }

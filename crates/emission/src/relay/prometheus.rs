@@ -85,7 +85,7 @@ fn encode_histogram(
     let count_of = |bound| histogram.buckets().find(|(max, _)| *max == bound).map_or(0, |(_, count)| count);
     let mut buckets: Vec<(f64, u64)> =
         (0..=last).map(bucket_max).map(|bound| (bound as f64, count_of(bound))).collect();
-    buckets.push((f64::MAX, 0));
+    buckets.push((f64::INFINITY, 0));
     let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
     metric.encode_histogram::<NoLabelSet>(histogram.sum() as f64, histogram.count(), &buckets, None)
 }

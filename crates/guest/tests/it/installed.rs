@@ -137,7 +137,7 @@ fn a_link_out_of_the_shares_is_named() {
 fn a_calibration_loop_ends() {
     child::enter(|| {
         let is_measurable = |_: &u32| Instant::now().elapsed() > Duration::from_micros(1);
-        println!("{:?}", (0..20).find(is_measurable).is_some());
+        println!("{:?}", (0..100).find(is_measurable).is_some());
         let start = Instant::now();
         std::thread::sleep(Duration::from_secs(1));
         println!("{}", start.elapsed().as_millis());

@@ -107,10 +107,11 @@ impl Job {
     /// The target directories of the test binaries.
     pub(super) fn target_directories(&self) -> Vec<PathBuf> {
         let programs = self.steps.iter().filter(|_| self.is_test).filter_map(|step| step.words.first());
-        // Cargo puts a test into `TARGET/PROFILE/deps`, or into `TARGET/TRIPLE/PROFILE/deps`.
+        // A test is below `TARGET/PROFILE` or `TARGET/TRIPLE/PROFILE`, at a depth that depends on the version of cargo.
         let target = |program: &OsString| {
             let program = resolve(program.as_ref());
-            let mut candidates = program.ancestors().skip(3).take(2);
+            let mut candidates =
+                program.ancestors().skip_while(|it| !it.join(".cargo-lock").exists()).skip(1).take(2);
             let tagged = candidates.clone().filter(|path| path.join("CACHEDIR.TAG").exists()).last();
             tagged.or(candidates.next()).map(Path::to_owned)
         };

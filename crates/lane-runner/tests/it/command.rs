@@ -115,9 +115,10 @@ fn path_without_simulator() -> OsString {
     std::env::join_paths(paths).unwrap()
 }
 
-/// No variable names the path of an example, but its directory is next to that of the tests.
+/// No variable names the path of an example, but it has the profile of the tests.
 pub(crate) fn fixture() -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    let profile = test.parent().and_then(Path::parent).expect("tests are in target/<profile>/deps");
+    let profile =
+        test.ancestors().find(|it| it.join(".cargo-lock").exists()).expect("cargo builds the tests");
     profile.join("examples/lane-runner-fixture")
 }

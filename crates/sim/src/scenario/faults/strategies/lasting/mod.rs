@@ -165,7 +165,7 @@ impl Lasting {
                     driver.with_state(|core| core.kernel.incident(None, || Happened::Operated(text)))?;
                 }
                 let fired = match driver
-                    .next_event(Arming::Answer { is_rare: true }, self.usual_time / 4 * 3)
+                    .next_event(Arming::Answer { is_rare: true }, self.usual_time / 8 * 5)
                     .await
                 {
                     None => {
