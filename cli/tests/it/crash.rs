@@ -212,6 +212,8 @@ fn a_failure_is_replayed_exported_and_traced() {
     );
     let calls = project.expect("replay sim-failures/1 --strace", 1, r#""link""#);
     assert!(!calls.contains("getdents"), "the trace must end at the kill:\n{calls}");
+    // The failure of another command would stay.
+    std::fs::remove_dir_all(project.path("sim-failures")).unwrap();
     project.expect("crash --without kill,power_cut ./save", 1, "full disk");
     project.expect("replay sim-failures/1 --strace", 1, "No space left");
     project.expect("crash --without kill,full_disk ./save", 1, "power cut");
@@ -280,15 +282,14 @@ fn the_check_sees_that_the_owner_of_a_lock_is_dead() {
 /// The many full disks are branches of one run.
 #[test]
 fn the_result_is_equal_with_any_jobs_and_a_generous_time() {
-    let project = require!(directory());
-    project.script(
-        "save",
-        "for n in $(seq 20); do echo $n >log$n || { [ $n != 13 ] || : >data; exit 1; }; done; mv log1 data",
-    );
+    let script =
+        "for n in $(seq 20); do echo $n >log$n || { [ $n != 13 ] || : >data; exit 1; }; done; mv log1 data";
     for check in ["", "--check 'grep -q . data'"] {
+        let project = require!(directory());
+        project.script("save", script);
         let texts = ["--jobs 1", "--jobs 3", "--time 1h"]
             .map(|it| project.expect(&format!("crash {it} {check} ./save"), 1, "in a write to log13"));
         assert!(texts.iter().all(|text| *text == texts[0] && text.contains("full disk: data")), "{texts:#?}");
+        assert_eq!(["sim-failures/1", "sim-failures/3"].map(|it| project.path(it).exists()), [true, false]);
     }
-    assert_eq!(["sim-failures/2", "sim-failures/3"].map(|it| project.path(it).exists()), [true, false]);
 }

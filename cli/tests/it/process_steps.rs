@@ -97,7 +97,9 @@ int wait_with(int call, int end, long millis, sigset_t *mask) {
     struct epoll_event event = {EPOLLIN};
     fd_set set;
     int epoll = epoll_create1(0), result;
-    epoll_ctl(epoll, EPOLL_CTL_ADD, end, &event), FD_ZERO(&set), FD_SET(end, &set);
+    epoll_ctl(epoll, EPOLL_CTL_ADD, end, &event);
+    FD_ZERO(&set);
+    FD_SET(end, &set);
     if (call == 0) return syscall(SYS_ppoll, &(struct pollfd){end, POLLIN}, 1, &time, mask, 8);
     if (call == 1) return result = pselect(end + 1, &set, 0, 0, &time, mask), printf("set %d ", FD_ISSET(end, &set)), result;
     return epoll_pwait(epoll, &event, 1, millis, mask);

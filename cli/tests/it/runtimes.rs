@@ -195,11 +195,10 @@ fn a_failure_without_delays_names_what_it_depends_on() {
 }
 
 #[test]
-fn a_start_replaces_a_delay_that_only_reaches_the_next_second() {
+fn a_tick_replaces_a_delay_that_only_reaches_the_next_second() {
     let body = "struct timeval a, b; gettimeofday(&a, 0); gettimeofday(&b, 0); return a.tv_sec != b.tv_sec;";
     let project = require!(project_with(&format!("int main(void) {{ {body} }}")));
-    let text = project.expect("flaky -- ./subject", 1, &format!("depends on {FRACTION}"));
-    assert!(text.contains("needs no delay") || text.contains(" µs, and depends"), "{text}");
+    project.expect("flaky -- ./subject", 1, "needs no delay, but depends on the end of a second");
 }
 
 #[test]

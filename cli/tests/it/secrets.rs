@@ -75,8 +75,8 @@ const ENTRY_POINTS: [(&str, i32); 7] = [
         1,
     ),
     ("check --native --iterations 2 --keep out/kept REPORTS -- sh fail Tr0ub4dor", 1),
-    ("check --native --iterations 2 --shard 1/2 --report out/1.json -- sh -c 'sh fail; true'", 0),
-    ("check --native --iterations 2 --shard 2/2 --report out/2.json -- sh -c 'sh fail; true'", 0),
+    ("check --native --iterations 4 --shard 1/2 --report out/1.json -- sh -c 'sh fail; true'", 0),
+    ("check --native --iterations 4 --shard 2/2 --report out/2.json -- sh -c 'sh fail; true'", 0),
 ];
 
 /// The program prints the secret of each source in each encoding. A shell is the judge of base64.
@@ -119,7 +119,7 @@ fn a_merge_compares_the_true_transcripts_of_its_shards() {
     for (second, code, text) in [("tulip-harbour", 0, ""), ("other-harbour", 1, "a masked value differs")] {
         for (shard, token) in [(1, "tulip-harbour"), (2, second)] {
             let arguments = format!(
-                "check --native --iterations 2 --shard {shard}/2 --report out/{shard}.json -- sh -c 'echo $TOKEN'"
+                "check --native --iterations 4 --shard {shard}/2 --report out/{shard}.json -- sh -c 'echo $TOKEN'"
             );
             assert!(project.command(&arguments).env("TOKEN", token).output().unwrap().status.success());
         }

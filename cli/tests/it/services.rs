@@ -2,6 +2,7 @@
 
 use samestep_test_support::require;
 
+use crate::export::installed;
 use crate::project::Project;
 
 #[test]
@@ -145,6 +146,7 @@ fn a_server_that_restarts_is_ready_once_it_stops_failing() {
 
 #[test]
 fn a_server_restarts_only_as_often_as_its_policy_allows() {
+    require!(installed("perl"));
     for (policy, code, text) in [
         ("restart: 'on-failure:2'", 0, "PASSED"),
         ("restart: 'on-failure:0'", 0, "PASSED"),
@@ -152,8 +154,8 @@ fn a_server_restarts_only_as_often_as_its_policy_allows() {
         ("deploy: {restart_policy: {condition: on-failure, max_attempts: 1}}", 1, "a exited with code 4"),
     ] {
         let project = require!(Project::new(&format!(
-            "services: {{a: {{command: bash -c 'mkdir /1 || mkdir /2 || exec sleep infinity; sleep 3; true </dev/tcp/b/80; exit 4', {policy}}}, \
-             b: {{command: 'true'}}}}\nx-samestep: {{clients: [b], faults: none}}"
+            "services: {{a: {{command: bash -c 'mkdir /1 || mkdir /2 || exec sleep infinity; sleep 3; true </dev/tcp/d/80; exit 4', {policy}}}, \
+             d: {{command: [perl, -e, 'sleep 8; {LISTEN}']}}, b: {{command: 'true'}}}}\nx-samestep: {{clients: [b], faults: none}}"
         )));
         project.expect("test --runs 1 --shrink 0", code, text);
     }
@@ -230,6 +232,7 @@ x-samestep: {{clients: [b], duration: 4s, timeout: 40s}}
 
 #[test]
 fn a_server_may_restart_until_timeout_while_another_recovers() {
+    require!(installed("perl"));
     for (delay, file, client, code, text) in [
         (0, "up", "4", 0, "a restart hid an exit: a exited with code 1: no database"),
         (3, "up", "4", 0, "PASSED"),
@@ -244,7 +247,7 @@ services:
     command: bash -c 'mkdir /once && sleep 4; sleep {delay}; test -e /v/up && exec sleep infinity; true </dev/tcp/b/80; echo no database >&2; exit 1'
     restart: on-failure
     volumes: [v:/v]
-  b: {{command: sh -c 'sleep 90; touch /v/{file}; exec sleep infinity', volumes: [v:/v]}}
+  b: {{command: [perl, -e, 'sleep 90; mkdir q(/v/{file}); -e q(/v/up) or sleep; {LISTEN}'], volumes: [v:/v]}}
   c: {{command: sleep {client}}}
 volumes: {{v: }}
 x-samestep: {{clients: [c], faults: none, timeout: 2m}}
@@ -389,3 +392,6 @@ fn clients_may_have_exponentially_many_paths_of_dependencies() {
     let compose = format!("services: {{{services}}}\nx-samestep: {{clients: {names:?}, faults: none}}");
     require!(Project::new(&compose)).expect("test --runs 1", 0, "PASSED");
 }
+
+/// Opens port 80, in Perl. Only a port that opens later excuses the exit of a server that it has refused.
+const LISTEN: &str = "socket(S, 2, 1, 0); bind(S, pack(q(Snx12), 2, 80)); listen(S, 9); sleep";

@@ -32,6 +32,8 @@ x-samestep: {clients: [c], faults: none}"
     ];
     for (dotenv, variable, options, text) in cases {
         project.write(".env", dotenv);
+        // The failure of other files would keep its number.
+        let _may_be_missing = std::fs::remove_dir_all(project.path("sim-failures"));
         let mut search = project.command(&format!("test --runs 1 --shrink 0 {options}"));
         let output = search.envs(variable.split_once('=')).output().unwrap();
         assert!(String::from_utf8_lossy(&output.stdout).contains(text), "{dotenv} {options}: {output:?}");

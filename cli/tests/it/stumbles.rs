@@ -26,6 +26,8 @@ fn a_replay_names_the_failures_that_exist() {
     project.expect("crash --without kill,full_disk -- sed -i s/old/new/ data", 1, "sim-failures/1");
     project.expect("replay 1", 2, "samestep replay sim-failures/1");
     project.expect("replay sim-failures/9", 2, "the only saved failure is sim-failures/1");
-    project.expect("crash -- cat data", 3, "removed 1 failure of the previous search from sim-failures");
+    project.expect("crash -- cat data", 3, "INCONCLUSIVE");
+    project.expect("replay sim-failures/9", 2, "the only saved failure is sim-failures/1");
+    project.expect("crash --without power_cut,full_disk -- sed -i s/old/new/ data", 0, "removed 1 failure");
     project.expect("replay sim-failures/1", 2, "no failure is saved here");
 }

@@ -63,8 +63,10 @@ impl CampaignReport {
             return None;
         }
         let runs_with = |effect| self.tally.faults.values().filter_map(|it| it.get(&effect)).max().copied();
+        // The evidence of a Compose file says more exactly which checks have succeeded.
+        let is_cut_short = self.evidence.is_none() && self.runs > 0 && self.runs_ended_early == self.runs;
         (self.whole_evidence().and_then(|evidence| evidence.doubt()))
-            .or_else(|| (self.runs > 0 && self.runs_ended_early == self.runs).then_some(Doubt::CutShort))
+            .or_else(|| is_cut_short.then_some(Doubt::CutShort))
             .or_else(|| self.work.starvation().map(|_| Doubt::Starved))
             .or_else(|| Doubt::of_requested_faults(runs_with))
             .or_else(|| self.work.lacks_faults().then_some(Doubt::NoFault))

@@ -172,6 +172,11 @@ impl Kernel {
     pub fn set_signal_mask(&mut self, thread: ThreadId, mask: u64) -> Vec<u8> {
         let mask = mask & !(bit(SIGKILL) | bit(SIGSTOP));
         self.thread(thread).signals.mask = mask;
+        // An ignored signal stays pending only while it is blocked, and then interrupts no call.
+        if self.thread(thread).signals.pending & !mask != 0 {
+            let [ignored, _] = self.process.signals.ignored_and_caught();
+            self.thread(thread).signals.pending &= mask | !ignored;
+        }
         let free = self.process.signals.deferred & !mask;
         if free == 0 {
             return Vec::new();

@@ -148,7 +148,8 @@ impl Inquiry {
             if let Some(stack) = self.answer.stacks.iter_mut().find(|it| Some(it.thread) == thread) {
                 stack.frames = frames;
                 stack.has_tasks = has_tasks;
-                stack.is_event_loop = runtime.has_event_loop && has_returned;
+                // In Node.js 26, the calls lack a scope of handles, so they abort while the main thread is idle.
+                stack.is_event_loop = runtime.has_event_loop && (has_returned || asked == process);
                 has_own_frame |= stack.own_frame().is_some();
             }
         }
