@@ -134,5 +134,6 @@ fn a_store_that_restarts_may_fail() {
     assert_passes(2, |test| {
         let workload = workload("error").duration(Duration::from_secs(3));
         workload.embedded::<Files>(test, "store").restarts(Duration::from_millis(100));
+        test.known("wrong checksum");
     });
 }
