@@ -247,7 +247,8 @@ pub(super) const ROWS: &[Row] = &[
         name: "long-lanes",
         is_quick: true,
         // The row above repeats samples. This one compares every case with the lock file.
-        commands: &["SAMESTEP_LONG=1 cargo xtask determinism --iterations 2"],
+        // The longest lane takes half a minute on an idle core, and other rows run beside it.
+        commands: &["SAMESTEP_LONG=1 cargo xtask determinism --iterations 2 --timeout 600"],
         filter: Filter::Lanes,
         only_in: Some(Mode::Default),
         ..LANES
