@@ -1,4 +1,5 @@
-# PostgreSQL with an asynchronous replica. It has no known bug, so an outage that fails this file is a false alarm.
+# PostgreSQL with an asynchronous replica. An outage under a lasting fault that fails this file is a false alarm.
+# A few kills of child processes find the bug that found-bugs/postgres-recovery reproduces.
 x-db: &db
   user: "1000"
   stop_signal: SIGINT

@@ -2,7 +2,7 @@
 x-redis: &redis
   command: >-
     ${SERVERS:?}/redis-8.8.0/bin/redis-server /etc/redis.conf --cluster-enabled yes --cluster-node-timeout 2000
-    --repl-diskless-sync-delay 0
+    --repl-diskless-sync-delay 0 --cluster-require-full-coverage no
   working_dir: /data
   volumes: [/data, ../files/redis.conf:/etc/redis.conf:ro]
   restart: always
@@ -27,6 +27,8 @@ services:
 x-samestep:
   clients: [client]
   checker: set
+  # After a power cut, Redis can have an empty cluster file, and then never starts again.
+  faults: {power_cuts: 0, survives: 1}
   # A failover loses confirmed writes by design.
   known: [consistency of the history]
   share: ["${SERVERS}"]

@@ -85,7 +85,10 @@ def run_with_replicas(adapter):
         recorded("add", number, lambda: primary.attempt(lambda connection: connection.add(number)))
         recorded("read", None, lambda: replicas.attempt(adapter.read))
         time.sleep(0.2)
-    recorded("read", None, lambda: primary.insist(adapter.read, 90))
+    # The faults may have refused each add, and a history without a confirmed one proves nothing.
+    primary.insist(adapter.read, 90)
+    recorded("add", -1, lambda: primary.insist(lambda connection: connection.add(-1)))
+    recorded("read", None, lambda: primary.insist(adapter.read))
 
 
 def run_on_each_host(adapter):
