@@ -143,6 +143,7 @@ impl Shared {
             has_failed: !core.panics.is_empty() || !core.failures.is_empty(),
             has_foreign_wakes: self.foreign.is_any() || !core.foreign_wakes.is_empty(),
             is_spinning: core.is_spinning,
+            is_refuted: core.kernel.progress.duties.ends_run,
             has_pending: !self.ready.borrow().is_empty() || !core.kernel.events.is_idle(),
         }
     }
@@ -667,6 +668,7 @@ pub(crate) struct StepStatus {
     pub(crate) has_failed: bool,
     pub(crate) has_foreign_wakes: bool,
     pub(crate) is_spinning: bool,
+    pub(crate) is_refuted: bool,
     pub(crate) has_pending: bool,
 }
 

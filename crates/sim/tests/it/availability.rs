@@ -4,6 +4,8 @@ use std::cell::Cell;
 use std::error::Error;
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use samestep_provider_traits::{
@@ -23,6 +25,8 @@ enum System {
     WaitsForLiveReplicas,
     /// The fix of that: it waits for a second at most.
     WaitsBriefly,
+    /// It waits for such a replica until the faults of an ordinary run are over, as in a slow election.
+    WaitsAtFirst,
     /// A read at a replica discards an answer of the primary that takes 250 ms.
     ImpatientReads,
     /// Any server takes writes, but not during a change. The primary confirms a change before the others know of its end.
@@ -68,6 +72,28 @@ fn a_primary_that_waits_for_a_hung_disk_fails_and_its_line_judges_the_fix() {
     let replay = |system| samestep_sim::replay(&line, move |test| define(test, system, 3, 0));
     assert!(std::panic::catch_unwind(|| replay(System::WaitsForLiveReplicas)).is_err());
     replay(System::WaitsBriefly);
+}
+
+#[test]
+fn a_longer_run_ends_once_the_calls_have_resumed() {
+    let longest_secs = Arc::new(AtomicU64::new(0));
+    let report = search(RUNS, |test| {
+        define(test, System::WaitsAtFirst, 3, 0);
+        let longest_secs = Arc::clone(&longest_secs);
+        test.client("stopwatch", move |node| {
+            let longest_secs = Arc::clone(&longest_secs);
+            async move {
+                while node.chaos_time().is_some_and(|end| end > FAULT_TIME && node.time().now() < end) {
+                    longest_secs.fetch_max(node.time().now().as_secs(), Ordering::Relaxed);
+                    node.sleep(SECOND).await;
+                }
+                Ok(())
+            }
+        });
+    });
+    assert!(report.is_ok() && !report.text().contains("could not confirm"), "{}", report.text());
+    let longest_secs = longest_secs.load(Ordering::Relaxed);
+    assert!((FAULT_TIME.as_secs()..3 * FAULT_TIME.as_secs()).contains(&longest_secs), "{longest_secs} s");
 }
 
 #[test]
@@ -234,8 +260,9 @@ async fn serve(node: SimContext, system: System) -> Fallible {
                 System::Asynchronous | System::ImpatientReads => tell(node, replica, APPEND),
                 System::NeedsAllReplicas => drop(append().await?),
                 System::WaitsBriefly => drop(append().await),
-                System::WaitsForLiveReplicas => {
+                System::WaitsForLiveReplicas | System::WaitsAtFirst => {
                     while append().await.is_err()
+                        && (system != System::WaitsAtFirst || node.time().now() < FAULT_TIME)
                         && ask(node, replica, [PING, 0], SECOND / 4 * 3).await.is_ok()
                     {
                         node.sleep(5 * SECOND).await;

@@ -8,7 +8,7 @@ use crate::failure::note::{Note, NoteKind};
 use crate::random::setup_sites::{VARIANT, key};
 use crate::report::{Wording, counted};
 use crate::run::outline::Outline;
-use crate::run::request::{Outcome, Scenario};
+use crate::run::request::{Outcome, Request, Scenario};
 use crate::scenario::faults::strategies::lasting::CHECK;
 use crate::scenario::faults::strategies::lasting::condition::Condition;
 use crate::scenario::faults::strategy::Strategy;
@@ -41,12 +41,13 @@ pub(super) fn confirm(scenario: &dyn Scenario, replay: &Replay, outcome: &Outcom
     let mut replay = replay.clone();
     let variant = replay.tape.as_mut()?.get_mut(&key(VARIANT))?;
     *variant = Condition { is_long: true, ..Condition::of_variant(*variant)? }.variant();
-    let mut long = scenario.run(&replay.request());
+    let run = |replay: &Replay| scenario.run(&Request { until_refuted: true, ..replay.request() });
+    let mut long = run(&replay);
     let (outline, tape) = Outline::split(replay.tape.clone());
     if outline.start.is_some() && long.failure().is_none() && !is_refutation(&long) {
         // A client that begins in a shared start cannot know that its run is long.
         replay.tape = Outline { start: None, ..outline }.join(tape);
-        long = scenario.run(&replay.request());
+        long = run(&replay);
     }
     let is_known = long.report.diagnostics.known.failures().any(|it| it.kind() == CHECK);
     Some(match long.failure() {
@@ -65,7 +66,7 @@ pub(super) fn confirm(scenario: &dyn Scenario, replay: &Replay, outcome: &Outcom
     })
 }
 
-/// Whether the calls of a long run went on until its control was due.
+/// Whether the calls of a long run resumed without a control.
 fn is_refutation(long: &Outcome) -> bool {
     long.report.judgement.is_complete && long.report.judgement.outages.is_empty()
 }

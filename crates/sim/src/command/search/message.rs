@@ -70,6 +70,7 @@ impl Job {
             keeps_disks: false,
             keep: Keep::Hash,
             until_event: None,
+            until_refuted: _,
             question: None,
             listener: None,
             forbids_snapshot: false,

@@ -13,6 +13,7 @@ pub(crate) struct Duty {
 }
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent of each other")]
 pub(crate) struct Duties {
     pub(crate) all: BTreeMap<String, Duty>,
     /// Whether the run has a lasting fault, now or later.
@@ -25,6 +26,10 @@ pub(crate) struct Duties {
     pub(crate) usual_time: Option<Duration>,
     /// The bytes per second between servers, if this run will limit them.
     pub(crate) bandwidth: Option<u64>,
+    /// See [`Request::until_refuted`](crate::run::request::Request::until_refuted).
+    pub(crate) until_refuted: bool,
+    /// Whether that has happened, so that the run ends after this instant.
+    pub(crate) ends_run: bool,
     pub(crate) judgement: Judgement,
 }
 

@@ -47,6 +47,17 @@ impl Lasting {
         };
         driver.sleep_until(control_at - patience).await?;
         let before = duties(driver, begun)?;
+        // The replay of a long run waits in the same steps, so that it has the same events.
+        while is_long && driver.now()? + REFUTATION_POLL_TIME < control_at {
+            driver.sleep_until(driver.now()? + REFUTATION_POLL_TIME).await?;
+            let now = duties(driver, begun)?;
+            if now.iter().all(|it| successes(it, &before) > 0)
+                && driver.with_state(|core| core.kernel.progress.duties.until_refuted)?
+            {
+                record(driver, begun, &now, &[])?;
+                return driver.with_state(|core| core.kernel.progress.duties.ends_run = true);
+            }
+        }
         driver.sleep_until(control_at).await?;
         let (mut starved, mut others): (Vec<_>, Vec<_>) =
             duties(driver, begun)?.into_iter().partition(|it| successes(it, &before) == 0);
@@ -241,3 +252,4 @@ const STARVED_TIME: Duration = Duration::from_secs(80);
 /// Fewer successes can be those of a client's last calls.
 const STEADY_COUNT: u64 = 3;
 const POLL_TIME: Duration = Duration::from_millis(100);
+const REFUTATION_POLL_TIME: Duration = Duration::from_secs(1);
