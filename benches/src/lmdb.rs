@@ -2,6 +2,7 @@
 //! of a replay.
 
 use std::fs;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -55,6 +56,8 @@ enum Measurement {
     Heed,
     /// Our reader, which maps nothing and checks every page.
     Walk,
+    /// Plain reads of the whole file, which are the limit of a reader without a map.
+    Read,
     /// Our reader on a tenth of the events, to show whether memory depends on the length of the log.
     WalkTenth,
     /// Our reader, with each value cued and the mug of each job computed.
@@ -71,10 +74,11 @@ enum Measurement {
     Open,
 }
 
-const MEASUREMENTS: [Measurement; 10] = [
+const MEASUREMENTS: [Measurement; 11] = [
     Measurement::CLoop,
     Measurement::Heed,
     Measurement::Walk,
+    Measurement::Read,
     Measurement::WalkTenth,
     Measurement::Verify,
     Measurement::Skim,
@@ -115,6 +119,14 @@ pub(crate) fn run_one(args: &LmdbOneArgs) -> Result<()> {
                 totals.take(value);
                 Ok(())
             })?;
+            started.elapsed()
+        }
+        Measurement::Read => {
+            let (mut file, mut memory) = (fs::File::open(large.join("0i0/data.mdb"))?, vec![0; 260 << 10]);
+            let start = memory.as_ptr().align_offset(4096);
+            while let count @ 1.. = file.read(&mut memory[start..][..256 << 10])? {
+                totals.bytes += count as u64;
+            }
             started.elapsed()
         }
         Measurement::Verify => {
@@ -292,7 +304,11 @@ fn print(figures: &[Vec<Value>]) -> Result<()> {
         let peak = stats::median(values(rounds, "peak_kib")).ok_or("no rounds")? / 1024.0;
         let is_walk = matches!(
             measurement,
-            Measurement::CLoop | Measurement::Heed | Measurement::Walk | Measurement::Verify
+            Measurement::CLoop
+                | Measurement::Heed
+                | Measurement::Walk
+                | Measurement::Read
+                | Measurement::Verify
         );
         let ratio = table::fixed(ratio.filter(|_| is_walk), 2);
         println!(

@@ -7,8 +7,9 @@ use crate::lmdb::read_at::ReadAt;
 /// The last run of pages that was read. It has at most [`RUN_BYTES_MAX`] bytes, or one page or value if that is larger.
 #[derive(Debug)]
 pub(crate) struct Window {
-    /// Begins with the run. It never shrinks, as a larger one is filled with zeros first.
+    /// Has the run at `start`. It never shrinks, as a larger one is filled with zeros first.
     bytes: Vec<u8>,
+    start: usize,
     first: u64,
     count: u64,
     /// The length of the next run, if it is near this one.
@@ -17,11 +18,11 @@ pub(crate) struct Window {
 
 impl Window {
     pub(crate) fn new() -> Self {
-        Self { bytes: Vec::new(), first: 0, count: 0, run: 1 }
+        Self { bytes: Vec::new(), start: 0, first: 0, count: 0, run: 1 }
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {
-        &self.bytes
+        &self.bytes[self.start..]
     }
 
     /// Loads page `page`, which must be in the file, and returns its offset in [`Self::bytes`].
@@ -81,12 +82,13 @@ impl Window {
     ) -> Result<(), ReadError> {
         self.count = 0;
         let run_bytes = usize::try_from(count).expect("pages must fit into memory") * pages.page_bytes;
-        if self.bytes.len() < run_bytes {
+        if self.bytes().len() < run_bytes {
             // The old bytes are freed first, because a value can be large.
             self.bytes = Vec::new();
-            self.bytes = vec![0; run_bytes];
+            self.bytes = vec![0; run_bytes + ALIGN_BYTES];
+            self.start = self.bytes.as_ptr().addr().wrapping_neg() % ALIGN_BYTES;
         }
-        pages.read(first, &mut self.bytes[..run_bytes])?;
+        pages.read(first, &mut self.bytes[self.start..][..run_bytes])?;
         (self.first, self.count) = (first, count);
         Ok(())
     }
@@ -98,9 +100,11 @@ impl Window {
             return None;
         }
         let start = usize::try_from(skipped).ok()? * pages.page_bytes;
-        self.bytes.get(start..)?.get(..usize::try_from(count).ok()? * pages.page_bytes)
+        self.bytes().get(start..)?.get(..usize::try_from(count).ok()? * pages.page_bytes)
     }
 }
 
 const RUN_BYTES_MAX: usize = 256 * 1024;
+/// glibc puts a large allocation 16 bytes into a page. On AMD's Zen 3, the kernel copies five times slower to that address.
+const ALIGN_BYTES: usize = 64;
 const LOOKBACK_PAGES: u64 = 16;
