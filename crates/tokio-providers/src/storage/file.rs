@@ -74,18 +74,19 @@ impl TokioFile {
         open.in_flight.earlier_changes().await;
         open.in_flight.take_unseen_error()?;
         let earlier_syncs = Arc::clone(&open.earlier_syncs);
-        let sync = open.begin(Effect::Read, move |backend| {
-            let mut earlier = earlier_syncs.lock().unwrap_or_else(PoisonError::into_inner);
-            earlier.check()?;
-            backend
-                .sync(extent)
-                .inspect_err(|error| earlier.failure = Some((error.kind(), error.to_string())))
-        });
+        let sync =
+            open.begin(Effect::Read, move |backend| EarlierSyncs::sync(&earlier_syncs, backend, extent));
         budget::charge_error(sync).await?.await
     }
 }
 
 impl EarlierSyncs {
+    fn sync(this: &Mutex<Self>, backend: &dyn Backend, extent: SyncExtent) -> io::Result<()> {
+        let mut earlier = this.lock().unwrap_or_else(PoisonError::into_inner);
+        earlier.check()?;
+        backend.sync(extent).inspect_err(|error| earlier.failure = Some((error.kind(), error.to_string())))
+    }
+
     fn check(&self) -> io::Result<()> {
         match &self.failure {
             None => Ok(()),
@@ -145,6 +146,16 @@ impl Open {
     fn block(&self, len: usize) -> AlignedBuf {
         AlignedBuf::zeroed(len.min(COPY_BYTES_MAX), self.alignment.memory_bytes)
     }
+
+    /// A [block](Self::block) with the first bytes of `buf`, for a write at `offset`.
+    fn copy(&self, buf: &impl IoBuf, offset: u64) -> io::Result<AlignedBuf> {
+        let bytes = buf.as_bytes();
+        self.check_alignment(buf, bytes.len(), offset)?;
+        let mut block = self.block(bytes.len());
+        let len = block.len();
+        block.copy_from_slice(&bytes[..len]);
+        Ok(block)
+    }
 }
 
 impl File for TokioFile {
@@ -173,11 +184,7 @@ impl File for TokioFile {
     fn write_at<B: IoBuf>(&self, buf: B, offset: u64) -> impl Future<Output = BufResult<usize, B>> + use<B> {
         let open = Rc::clone(&self.open);
         async move {
-            let bytes = buf.as_bytes();
-            let begun = open.check_alignment(&buf, bytes.len(), offset).and_then(|()| {
-                let mut block = open.block(bytes.len());
-                let len = block.len();
-                block.copy_from_slice(&bytes[..len]);
+            let begun = open.copy(&buf, offset).and_then(|block| {
                 open.begin(Effect::Change, move |backend| backend.write_at(&block, offset))
             });
             let outcome = match budget::charge_error(begun).await {
@@ -185,6 +192,32 @@ impl File for TokioFile {
                 Err(error) => Err(error),
             };
             (outcome, buf)
+        }
+    }
+
+    /// Writes and syncs as the trait describes. A lone writer of at most 1 MiB needs one trip to a blocking thread.
+    fn write_all_and_sync<B: IoBuf>(
+        &self,
+        buf: B,
+        offset: u64,
+    ) -> impl Future<Output = BufResult<(), B>> + use<B> {
+        let file = self.clone();
+        async move {
+            let open = &file.open;
+            if !(1..=COPY_BYTES_MAX).contains(&buf.bytes_init()) || !open.in_flight.is_settled() {
+                return match file.write_all_at(buf, offset).await {
+                    (Ok(()), buf) => (file.sync_data().await, buf),
+                    failed => failed,
+                };
+            }
+            let earlier_syncs = Arc::clone(&open.earlier_syncs);
+            let begun = open.copy(&buf, offset).and_then(|block| {
+                open.begin(Effect::Change, move |backend| {
+                    write_all_at(backend, &block, offset)?;
+                    EarlierSyncs::sync(&earlier_syncs, backend, SyncExtent::Data)
+                })
+            });
+            (async { budget::charge_error(begun).await?.await }.await, buf)
         }
     }
 
@@ -270,6 +303,17 @@ impl Drop for Open {
             runtime.spawn_blocking(move || drop(backend));
         }
     }
+}
+
+fn write_all_at(backend: &dyn Backend, bytes: &[u8], offset: u64) -> io::Result<()> {
+    let mut written = 0;
+    while written < bytes.len() {
+        match backend.write_at(&bytes[written..], offset + written as u64)? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            count => written += count,
+        }
+    }
+    Ok(())
 }
 
 /// Maximum number of bytes per call. It limits the time that a blocking thread takes and the memory of concurrent

@@ -65,6 +65,12 @@ impl InFlight {
         self.ended(|_| true).await;
     }
 
+    /// Whether a sync would have no change to wait for, and no error to report.
+    pub(super) fn is_settled(&self) -> bool {
+        let state = self.lock();
+        state.unseen_error.is_none() && state.running.values().all(|effect| *effect == Effect::Read)
+    }
+
     /// Returns the error of a change whose future was dropped, once.
     pub(super) fn take_unseen_error(&self) -> io::Result<()> {
         self.lock().unseen_error.take().map_or(Ok(()), Err)

@@ -109,6 +109,31 @@ async fn drop_a_write(file: &TokioFile) {
 }
 
 #[test]
+fn a_lone_write_and_its_sync_need_one_trip_and_a_failed_sync_lasts() {
+    run(async {
+        let (file, backend, gates) = Scripted::open([], [ErrorKind::Other]);
+        assert!(is_pending(pin!(file.write_all_and_sync("record", 0))).await);
+        drop(gates);
+        file.open.in_flight.all_earlier().await;
+        assert_eq!(backend.log(), ["write", "sync"]);
+        for _ in 0..2 {
+            assert_eq!(kind(file.write_all_and_sync("record", 0).await.0), Some(ErrorKind::Other));
+        }
+    });
+}
+
+#[test]
+fn a_write_with_a_sync_reports_the_error_of_a_dropped_write() {
+    run(async {
+        let (file, _, gates) = Scripted::open([ErrorKind::StorageFull], []);
+        drop_a_write(&file).await;
+        drop(gates);
+        file.open.in_flight.all_earlier().await;
+        assert_eq!(kind(file.write_all_and_sync("record", 8).await.0), Some(ErrorKind::StorageFull));
+    });
+}
+
+#[test]
 fn a_sync_waits_for_a_dropped_write() {
     run(async {
         let (file, backend, gates) = Scripted::open([], []);
