@@ -9,6 +9,7 @@ use immutable_chunkmap::map::Map;
 use samestep_durable_kv::Error;
 use samestep_durable_kv::resp::{self, Reply};
 use samestep_replica::{Events, Machine};
+use smallvec::SmallVec;
 
 use crate::operation::{Action, decode, encode, split};
 
@@ -17,10 +18,13 @@ use crate::operation::{Action, decode, encode, split};
 pub struct Keys {
     /// A clone takes constant time, and a later write copies only its chunk of 64 keys. So a snapshot of millions of
     /// keys does not delay the node's heartbeats.
-    map: Map<Bytes, Entry, 64>,
+    map: Map<Key, Entry, 64>,
     /// The keys that expire, in the order of their deadlines. `restore` rebuilds this from the entries.
-    deadlines: BTreeSet<(u64, Bytes)>,
+    deadlines: BTreeSet<(u64, Key)>,
 }
+
+/// A short key lies in its chunk of the map, so a search follows no pointer for a comparison.
+type Key = SmallVec<[u8; 23]>;
 
 #[derive(Clone, Debug)]
 struct Entry {
@@ -55,8 +59,7 @@ impl Keys {
     }
 
     fn set(&mut self, key: &[u8], value: &[u8], deadline: Option<u64>) {
-        let (key, entry) =
-            (Bytes::copy_from_slice(key), Entry { value: Bytes::copy_from_slice(value), deadline });
+        let (key, entry) = (Key::from_slice(key), Entry { value: Bytes::copy_from_slice(value), deadline });
         if let Some(Entry { deadline: Some(old), .. }) = self.map.insert_cow(key.clone(), entry) {
             self.deadlines.remove(&(old, key.clone()));
         }
@@ -67,7 +70,7 @@ impl Keys {
     fn delete(&mut self, key: &[u8], events: &mut Events) -> bool {
         let Some(entry) = self.map.remove_cow(key) else { return false };
         if let Some(deadline) = entry.deadline {
-            self.deadlines.remove(&(deadline, Bytes::copy_from_slice(key)));
+            self.deadlines.remove(&(deadline, Key::from_slice(key)));
         }
         emit(key, &encode(key, Action::Delete), events);
         true
@@ -99,7 +102,7 @@ impl Machine for Keys {
         // An iterator of the map would borrow it. So each step searches for its start, and takes a few entries.
         let (map, mut start) = (self.map.clone(), Bound::Unbounded);
         let step = move || {
-            let rest = map.range::<Bytes, _>((start.clone(), Bound::Unbounded));
+            let rest = map.range::<Key, _>((start.clone(), Bound::Unbounded));
             let entries: Vec<_> = rest.take(256).map(|(key, entry)| (key.clone(), entry.clone())).collect();
             start = Bound::Excluded(entries.last()?.0.clone());
             Some(entries)
@@ -134,8 +137,10 @@ fn millis(events: &Events) -> u64 {
 }
 
 /// The topic with the changes of one key.
-pub fn topic(key: &[u8]) -> Vec<u8> {
-    [b"key ", key].concat()
+pub fn topic(key: &[u8]) -> SmallVec<[u8; 64]> {
+    let mut topic = SmallVec::from_slice(b"key ");
+    topic.extend_from_slice(key);
+    topic
 }
 
 /// The topic with the changes of all keys, for a `Watch`, which has no prefixes.
