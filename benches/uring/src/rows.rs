@@ -343,10 +343,15 @@ impl Work {
             return name == "ours" || name == "tokio" || name == "monoio" && load != Load::UploadToChild;
         }
         if let Self::Ordinary(job) = self {
-            // Our adapter for glommio writes only direct files.
-            let name = subject.to_string();
-            return matches!(name.as_str(), "ours" | "ours-otherwise" | "tokio" | "monoio" | "compio")
-                || name == "glommio" && job != Job::Append;
+            return match subject.to_string().as_str() {
+                "ours" | "ours-otherwise" | "tokio" | "compio" => true,
+                // Beside a task that always yields, these two never answer a request.
+                "monoio" | "glommio" if job == Job::BesideYields => false,
+                "monoio" => true,
+                // Our adapter writes only direct files.
+                "glommio" => job != Job::Append,
+                _ => false,
+            };
         }
         if let Self::WebSocket { .. } | Self::Axum = self {
             return cfg!(feature = "peers") && matches!(subject.to_string().as_str(), "ours" | "tokio");
@@ -494,7 +499,7 @@ impl Subject {
             #[cfg(feature = "peers")]
             Self::Monoio => "monoio 0.2.4",
             #[cfg(feature = "peers")]
-            Self::Compio => "compio 0.19.1",
+            Self::Compio => "compio 0.19.2",
             #[cfg(feature = "peers")]
             Self::TokioUring => "tokio-uring 0.5",
             #[cfg(feature = "peers")]

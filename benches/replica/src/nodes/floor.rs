@@ -81,7 +81,8 @@ impl Log {
 fn follow(mut leader: TcpStream, mut log: Log) -> Result<()> {
     leader.set_nodelay(true)?;
     let mut len = 0;
-    while let count @ 1.. = leader.read(&mut log.buffer[len..])? {
+    // The kill of the leader can reset the connection.
+    while let Ok(count @ 1..) = leader.read(&mut log.buffer[len..]) {
         len += count;
         let (mut end, mut groups) = (0, 0);
         while let Some((header, rest)) = log.buffer[end..len].split_first_chunk()
