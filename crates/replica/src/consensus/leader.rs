@@ -96,6 +96,8 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         let (waiter, applied) = oneshot::channel();
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.inbox.is_empty()) {
             leader.waiters.push_back((self.raw.raft.raft_log.last_index(), waiter));
+            // If the call has added no entry, an idle node may never apply another one.
+            leader.handle_applied(self.state.applied());
         }
         applied
     }

@@ -209,6 +209,24 @@ fn an_abandoned_watch_expires_and_a_cancelled_one_ends_at_once() {
     );
 }
 
+/// A retry finds its work done, so it adds no entry that it could wait for.
+#[test]
+fn an_idle_cluster_answers_a_repeated_cancel_and_a_repeated_removal() {
+    run(3, identity, async |cluster| {
+        let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+        let token = start(cluster, "all").await.token();
+        let time = cluster.world.time();
+        for _ in 0..3 {
+            let calls = async {
+                resume(cluster, "all", &token).unwrap().cancel().await.unwrap();
+                cluster.nodes[&leader].remove_member(follower).await.unwrap();
+            };
+            time.timeout(Duration::from_secs(2), calls).await.unwrap();
+            cluster.sleep(5000).await;
+        }
+    });
+}
+
 #[test]
 fn the_secret_of_watchers_allows_nothing_else() {
     const WATCHERS: &str = "the secret of the watchers";
