@@ -7,15 +7,18 @@ use std::cell::Cell;
 
 use super::ShardCore;
 use crate::base::budget;
-use crate::sys::TaskRef;
+use crate::sys::{ReadyList, TaskRef};
 
 /// The times that decide whether a check for events is worth its cost.
 #[derive(Default)]
 pub(super) struct Pace {
-    /// The last turn used all its polls in less than [`FAST_TURN_NS`]. Even a read of the clock would slow such a loop.
-    is_fast: Cell<bool>,
+    /// The last turns used all their polls, in less than [`FAST_TURN_NS`] each. Even a read of the clock would slow such a
+    /// loop, so this many further turns pass without one.
+    fast_turns_left: Cell<u64>,
     full_turn_ended_ns: Cell<u64>,
     check_due_ns: Cell<u64>,
+    /// The budget that the running task had spent when one of its file operations last checked for events.
+    checked_at_spent: Cell<i64>,
     /// The last of the ready tasks at the end of a round. Up to that task, its queue goes behind the tasks that events wake.
     overtaken: Cell<Option<TaskRef>>,
 }
@@ -23,7 +26,7 @@ pub(super) struct Pace {
 impl Pace {
     #[inline]
     pub(super) fn is_fast(&self) -> bool {
-        self.is_fast.get()
+        self.fast_turns_left.get() > 0
     }
 }
 
@@ -32,20 +35,24 @@ impl ShardCore {
     #[inline]
     pub(super) fn note_turn(&self, is_full: bool) {
         let pace = &self.pace;
-        pace.is_fast.set(
-            is_full && {
-                let now_ns = self.now_ns();
-                now_ns.saturating_sub(pace.full_turn_ended_ns.replace(now_ns)) < FAST_TURN_NS
-            },
-        );
+        let left = match pace.fast_turns_left.get() {
+            _ if !is_full => 0,
+            left @ 2.. => left - 1,
+            left => {
+                let (now_ns, turns) = (self.now_ns(), if left == 0 { 1 } else { FAST_TURNS });
+                let took_ns = now_ns.saturating_sub(pace.full_turn_ended_ns.replace(now_ns));
+                if took_ns < turns * FAST_TURN_NS { FAST_TURNS } else { 0 }
+            }
+        };
+        pace.fast_turns_left.set(left);
     }
 
-    /// Whether the turn ends at the end of a round, after which the tasks up to `last` are ready.
-    #[inline(never)]
-    pub(super) fn should_end_turn(&self, last: &TaskRef) -> bool {
-        let has_events = self.has_overdue_events();
+    /// Whether the turn ends at the end of a round, after which the tasks of `ready` are ready.
+    #[cold]
+    pub(super) fn should_end_turn(&self, ready: &ReadyList) -> bool {
+        let has_events = !ready.is_empty() && self.has_overdue_events();
         if has_events {
-            self.pace.overtaken.set(Some(last.clone()));
+            self.pace.overtaken.set(ready.last());
         }
         has_events
     }
@@ -65,8 +72,19 @@ impl ShardCore {
         if self.needs_preempt() || !budget::spend() {
             return true;
         }
-        budget::spent() > OPERATIONS_FREE
-            && (!self.queue_now.borrow().is_empty() || self.has_overdue_events())
+        let (spent, checked_at) = (budget::spent(), &self.pace.checked_at_spent);
+        if spent <= OPERATIONS_FREE {
+            checked_at.set(0);
+            return false;
+        }
+        if !self.queue_now.borrow().is_empty() {
+            return true;
+        }
+        if spent.abs_diff(checked_at.get()) < OPERATIONS_PER_CHECK {
+            return false;
+        }
+        checked_at.set(spent);
+        self.has_overdue_events()
     }
 
     /// Whether an event or a submission waits. Checks at most once per [`CHECK_INTERVAL_NS`], because the threads driver needs a system call.
@@ -88,6 +106,10 @@ impl ShardCore {
 
 /// A full turn that takes less than this delays events too little to be ended early.
 const FAST_TURN_NS: u64 = 20_000;
+/// A fast loop reads the clock once in this many turns.
+const FAST_TURNS: u64 = 4;
 const CHECK_INTERVAL_NS: u64 = 8_000;
 /// The part of a poll's budget that file operations may use although others wait.
 const OPERATIONS_FREE: i64 = 5;
+/// A read of the clock costs a twentieth of a short cached read, so several such reads share one.
+const OPERATIONS_PER_CHECK: u64 = 4;

@@ -266,7 +266,7 @@ impl ShardCore {
             let began = has_others.then(|| self.begin_slice(queue));
             let (left_before, mut polls_of_program) = (left, 0);
             let heartbeat = self.heartbeat.get();
-            let mut round_end = if self.pace.is_fast() { None } else { ready.last_id() };
+            let mut round_end = if self.pace.is_fast() { 0 } else { ready.last_id() };
             while left > 0
                 && let Some(task) = ready.pop()
             {
@@ -285,13 +285,16 @@ impl ShardCore {
                     heartbeat.clear_task();
                 }
                 let is_overdue = began.is_some_and(|began| self.is_overdue(began, left_before - left));
-                is_enough = self.should_end_slice(&ready) || flow.is_break() || is_overdue;
-                if !is_enough && round_end == Some(task.address()) {
-                    is_enough = ready.last().is_some_and(|last| self.should_end_turn(&last));
-                    round_end = ready.last_id();
-                }
-                if is_enough {
+                if self.should_end_slice(&ready) || flow.is_break() || is_overdue {
+                    is_enough = true;
                     break;
+                }
+                if round_end == task.address() {
+                    if self.should_end_turn(&ready) {
+                        is_enough = true;
+                        break;
+                    }
+                    round_end = ready.last_id();
                 }
             }
             let polls = left_before - left - polls_of_program;

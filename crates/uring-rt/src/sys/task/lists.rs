@@ -58,10 +58,10 @@ impl ReadyList {
         self.first.get().and(self.last.get()).map(task_in_list)
     }
 
-    /// The [address](TaskRef::address) of the last ready task.
+    /// The [address](TaskRef::address) of the last ready task, or 0 if there is none.
     #[inline]
-    pub(crate) fn last_id(&self) -> Option<usize> {
-        self.first.get().and(self.last.get()).map(|last| last.addr().get())
+    pub(crate) fn last_id(&self) -> usize {
+        self.first.get().and(self.last.get()).map_or(0, |last| last.addr().get())
     }
 
     /// The number of ready tasks. Walks through the whole list.
