@@ -320,7 +320,10 @@ impl fmt::Debug for SlowSync {
 pub enum TailModel {
     /// Drops all bytes after the last valid record, unless no torn write explains them: a single bit has flipped, or
     /// the defect is in a sector of 512 bytes that was provably written. Opening then fails, because the record was
-    /// probably durable and corrupted later. [The tail rule](crate::guide::format#the-tail-rule) has the limits.
+    /// probably durable and corrupted later. In a recycled segment, a flip within one of the last records can look torn if
+    /// that record has more than 512 bytes. It is then dropped, and counted in
+    /// [`RecoveryReport::dropped_bytes`](crate::RecoveryReport::dropped_bytes).
+    /// [The tail rule](crate::guide::format#the-tail-rule) has the limits.
     Sector,
     /// Drops all bytes after the last valid record. If they are a durable record that was corrupted later, that record
     /// is lost without an error, unless a later record or `wal.meta` proves that it was durable.

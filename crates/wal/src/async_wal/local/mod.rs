@@ -69,8 +69,8 @@ use state::{Change, Exclusive, Request, State};
 /// Changes take effect in the order in which their futures are first polled. Each change is durable on return, under
 /// every [`CommitPolicy`]. Concurrent appends and state records form a *group*, which shares one write and one sync.
 /// The next group fills while one is on the disk. Reads and followers return only durable entries, and delay no change.
-/// A prune or a truncation waits for the changes before it, and later changes wait for it. To wait for the earlier
-/// appends without a change, call [`Self::wait_durable`] for the last index of [`Self::indices`].
+/// A prune or a truncation waits for the changes before it, and later changes wait for it. To wait for the appends
+/// that have an index, call [`Self::wait_durable`] for the last index of [`Self::indices`].
 ///
 /// If a sync fails, each change of its group and all later ones return `Poisoned`. So does a write beyond
 /// `RLIMIT_FSIZE` (`EFBIG`). If the disk is full, the refused change and the unwritten changes that have joined a group
@@ -307,8 +307,8 @@ impl<S: StorageProvider> LocalWal<S> {
         self.shared.state().log.metrics().clone()
     }
 
-    /// The indices of all entries, including those whose appends are in flight. An append that waits for a place in a
-    /// group has no index yet.
+    /// The indices of all entries, including those whose appends are in flight. An append that waits behind a full
+    /// group, a new segment, a prune or a truncation has no index yet.
     pub fn indices(&self) -> Range<Index> {
         let log = &self.shared.state().log;
         log.live_first()..log.next_index()
