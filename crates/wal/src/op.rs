@@ -222,6 +222,15 @@ impl fmt::Display for FileName {
     }
 }
 
+/// The source of a [`DiskError`] that another program has caused.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(crate) enum Interference {
+    #[error("the file was removed or replaced while the log was open, so its new records are lost")]
+    Removed,
+    #[error("the file was truncated while the log was open, as by logrotate, so its records are lost")]
+    Truncated,
+}
+
 /// A failed disk operation, with the operating system's error as its source. Cheap to clone. If the failure makes the
 /// log unusable, each later call returns a clone of the same error.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -254,6 +263,10 @@ impl DiskError {
                  again, or use `LocalWal`, whose calls may be dropped"
             }
             Self::TASK_OP => "the log's task has ended, for example with its runtime: open the log again",
+            _ if matches!(self.source.get_ref(), Some(cause) if cause.is::<Interference>()) => {
+                "another program has removed, replaced or truncated a file of the open log, so records are lost: \
+                 keep other programs out of the log's directory, and open the log again"
+            }
             _ => "the disk failed, and the log must be opened again",
         }
     }

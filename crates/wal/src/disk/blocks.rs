@@ -24,7 +24,7 @@ pub(super) fn is_refusal(error: &io::Error) -> bool {
 
 /// The error of a sync that is part of a write. Whatever its cause is, a retry must not follow it.
 pub(super) fn failed_sync(error: io::Error) -> io::Error {
-    io::Error::other(error)
+    if error.kind() == io::ErrorKind::Other { error } else { io::Error::other(error) }
 }
 
 /// Splits `range` into the bytes before its whole blocks, those blocks, and the bytes after them.

@@ -9,6 +9,8 @@ use std::os::unix::fs::MetadataExt;
 use rustix::fs::AtFlags;
 use samestep_provider_traits::{FileKind, Metadata};
 
+use crate::op::Interference;
+
 /// The check that follows each sync of a file: its name must still lead to it. The driver does the lookups.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NameCheck {
@@ -59,9 +61,9 @@ impl NameCheck {
             Err(error) => error.kind() == io::ErrorKind::NotFound,
         };
         if of_file.len < self.len_min {
-            Err(io::Error::other(TRUNCATED))
+            Err(io::Error::other(Interference::Truncated))
         } else if (self.trusts_name && is_elsewhere) || self.has_lost(of_file.links) {
-            Err(io::Error::other(REMOVED))
+            Err(io::Error::other(Interference::Removed))
         } else {
             Ok(())
         }
@@ -134,11 +136,6 @@ fn metadata(inode: u64, len: u64, links: u64) -> Metadata {
     metadata.links = Some(links);
     metadata
 }
-
-const REMOVED: &str = "the file was removed or replaced while the log was open, so its new records are lost: \
-                       keep other programs out of the log's directory";
-const TRUNCATED: &str = "the file was truncated while the log was open, so its records are lost: \
-                         keep other programs, such as logrotate, out of the log's directory";
 
 #[cfg(test)]
 mod tests {

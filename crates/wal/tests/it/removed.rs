@@ -68,7 +68,9 @@ fn the_next_sync_poisons_the_log() {
             unlink(dir.path());
             assert_eq!(wal.append(b"lost").is_ok(), commit == CommitPolicy::NoSync);
             assert!(matches!(wal.sync(), Err(SyncError::Poisoned(_))));
-            assert!(matches!(wal.append(b"later"), Err(AppendError::Poisoned(_))));
+            let error = wal.append(b"later").unwrap_err();
+            assert!(matches!(error, AppendError::Poisoned(_)));
+            assert!(error.to_string().starts_with("another program has"), "{error}");
         }
     }
 }
@@ -92,6 +94,8 @@ fn the_next_sync_poisons_an_async_log() {
         for entry in storage.list(dir).await.unwrap() {
             storage.remove(&dir.join(entry.name)).await.unwrap();
         }
-        assert!(matches!(wal.append(b"lost").await, Err(AppendError::Poisoned(_))));
+        let error = wal.append(b"lost").await.unwrap_err();
+        assert!(matches!(error, AppendError::Poisoned(_)));
+        assert!(error.to_string().starts_with("another program has"), "{error}");
     });
 }
