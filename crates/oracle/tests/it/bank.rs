@@ -81,7 +81,7 @@ fn messages_name_the_cause_and_the_calls() {
         ),
         (
             &[create(&[1, 1]), transfer(0, 1).refused(), read(&[1, 1])],
-            "the check is incomplete: no transfer is confirmed; run longer, or find out why the system confirms none",
+            "the check is incomplete: no transfer is confirmed; make one succeed after the faults, or find out why the system confirms none",
         ),
         (
             &[create(&[1, 1]).unknown(), transfer(0, 1), read(&[])],

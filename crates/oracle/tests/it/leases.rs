@@ -89,7 +89,7 @@ fn messages_name_the_cause_and_the_calls() {
         ),
         (
             &[grant(1), grant(2), write(2).refused()],
-            "the check is incomplete: no write is confirmed; run longer, or find out why the system confirms none",
+            "the check is incomplete: no write is confirmed; make one succeed after the faults, or find out why the system confirms none",
         ),
         (&[grant(1), write(1), write(1)], NO_EVIDENCE),
         (&[grant(1), grant(2), write(1).overlapping(1), write(2)], NO_EVIDENCE),

@@ -93,7 +93,7 @@ fn messages_name_the_cause_and_the_calls() {
         ),
         (
             &[enqueue(1).unknown(), drain(&[])],
-            "the check is incomplete: no enqueue is confirmed; run longer, or find out why the system confirms none",
+            "the check is incomplete: no enqueue is confirmed; make one succeed after the faults, or find out why the system confirms none",
         ),
         (
             &[drain(&[]), enqueue(1), dequeue(1)],

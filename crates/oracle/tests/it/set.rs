@@ -79,7 +79,7 @@ fn messages_name_the_cause_and_the_calls() {
         ),
         (
             &[add(1).unknown(), read(&[1])],
-            "the check is incomplete: no add is confirmed; run longer, or find out why the system confirms none",
+            "the check is incomplete: no add is confirmed; make one succeed after the faults, or find out why the system confirms none",
         ),
         (
             &[add(1).overlapping(1), read(&[1]), read(&[]).unknown()],

@@ -68,7 +68,9 @@ pub(super) fn require_change<O, T>(
     let reason = if changes.any(Span::is_confirmed) {
         return Ok(());
     } else if calls.iter().any(|call| call.done_at().is_some()) {
-        format!("no {noun} is confirmed; run longer, or find out why the system confirms none")
+        format!(
+            "no {noun} is confirmed; make one succeed after the faults, or find out why the system confirms none"
+        )
     } else {
         format!("no call is confirmed ({} recorded); check that the clients reach the system", calls.len())
     };
