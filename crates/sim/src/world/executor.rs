@@ -143,7 +143,7 @@ impl Shared {
             has_failed: !core.panics.is_empty() || !core.failures.is_empty(),
             has_foreign_wakes: self.foreign.is_any() || !core.foreign_wakes.is_empty(),
             is_spinning: core.is_spinning,
-            is_refuted: core.kernel.progress.duties.ends_run,
+            is_refuted: core.kernel.progress.duties.is_refuted,
             has_pending: !self.ready.borrow().is_empty() || !core.kernel.events.is_idle(),
         }
     }

@@ -29,7 +29,7 @@ pub(crate) struct Duties {
     /// See [`Request::until_refuted`](crate::run::request::Request::until_refuted).
     pub(crate) until_refuted: bool,
     /// Whether that has happened, so that the run ends after this instant.
-    pub(crate) ends_run: bool,
+    pub(crate) is_refuted: bool,
     pub(crate) judgement: Judgement,
 }
 

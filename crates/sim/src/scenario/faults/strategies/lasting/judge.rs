@@ -55,7 +55,7 @@ impl Lasting {
                 && driver.with_state(|core| core.kernel.progress.duties.until_refuted)?
             {
                 record(driver, begun, &now, &[])?;
-                return driver.with_state(|core| core.kernel.progress.duties.ends_run = true);
+                return driver.with_state(|core| core.kernel.progress.duties.is_refuted = true);
             }
         }
         driver.sleep_until(control_at).await?;
