@@ -162,7 +162,7 @@ fn search_one(
     let target = Target {
         project,
         output,
-        regressions: setup.regressions(build, program),
+        regressions: setup.regressions(build, program)?,
         listener: extent.listener(),
         begin,
         notes: Vec::new(),

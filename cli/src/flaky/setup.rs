@@ -1,9 +1,9 @@
 //! The settings of a search, the project that follows from them, and the record from which a replay gets them again.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{env, fs};
 
 use samestep_compose::{Counts, LoneCommand, Project};
 use samestep_guest::service::Bind;
@@ -173,24 +173,31 @@ impl Setup {
 
     /// Each command has a file of its own, because a replay line means nothing to another test.
     ///
-    /// A file with the former name stays in use. If that name fits several binaries, each gets a copy of its lines.
-    pub(super) fn regressions(&self, build: &Build, program: &Program) -> PathBuf {
+    /// The name does not depend on a secret, whose hash would help to guess it, and whose value changes. A file with
+    /// such a name is renamed. A file with a binary's former id stays in use. If that id fits several binaries, each
+    /// gets a copy of its lines.
+    pub(super) fn regressions(&self, build: &Build, program: &Program) -> Result<PathBuf> {
+        let command = self.subject.command_without_secrets()?;
+        let stem: String = program.name.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
         let path = |id: &str| {
-            let hash = crc32fast::hash(format!("{} {id}", self.subject.command).as_bytes());
-            let stem: String = program.name.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
-            Path::new(REGRESSIONS).join(format!("flaky/{stem}-{hash:08x}.txt"))
+            let [own, with_secrets] = [&command, &self.subject.command].map(|command| {
+                let hash = crc32fast::hash(format!("{command} {id}").as_bytes());
+                Path::new(REGRESSIONS).join(format!("flaky/{stem}-{hash:08x}.txt"))
+            });
+            let is_stuck = !own.exists() && with_secrets.exists() && fs::rename(&with_secrets, &own).is_err();
+            if is_stuck { with_secrets } else { own }
         };
         let own = path(&program.id);
         let former: Vec<PathBuf> =
             build.fitting(&program.former_id).iter().map(|it| path(&it.former_id)).collect();
         let texts: Vec<String> =
             former.iter().filter_map(|it| samestep_sim::command::read_text(it).ok()).collect();
-        match &former[..] {
+        Ok(match &former[..] {
             _ if own.exists() || texts.is_empty() => own,
             [only] => only.clone(),
             _ if replace_file(&own, &Masked::record(texts.join("\n"))).is_ok() => own,
             _ => path(&program.former_id),
-        }
+        })
     }
 
     /// The way to give the test a server, if it has found none at these `ports`.

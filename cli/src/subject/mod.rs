@@ -100,6 +100,12 @@ impl Subject {
         Ok(json!([subcommand, record["directory"], record["command"], record["check"]]).to_string())
     }
 
+    /// The command with the names of its secrets instead of their values. A command without a secret stays as it is.
+    pub(crate) fn command_without_secrets(&self) -> Result<String> {
+        let command = self.record(&self.directory)?["crash"]["command"].take();
+        Ok(if command.is_string() { self.command.clone() } else { command.to_string() })
+    }
+
     /// The record for the failures in `output`.
     pub(crate) fn record(&self, output: &Path) -> Result<Value> {
         let texts = |paths: &[PathBuf]| paths.iter().map(|path| path.to_string_lossy()).collect::<Value>();

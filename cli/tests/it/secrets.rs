@@ -159,6 +159,26 @@ fn a_saved_command_gets_its_secrets_from_the_replay() {
 }
 
 #[test]
+fn a_regression_file_outlives_a_secret_in_its_command() {
+    let project = require!(project());
+    let search = |password: &str| {
+        let mut search = project.command(&format!("flaky --shrink 0 -- sh late {password}"));
+        assert_eq!(search.env("PGPASSWORD", password).output().unwrap().status.code(), Some(1));
+        let files = project.path("sim-regressions/flaky").read_dir().unwrap();
+        files.map(|it| it.unwrap().path()).collect::<Vec<_>>()
+    };
+    let files = search("Tr0ub4dor");
+    // Release 0.2.0 named the file after the secret too.
+    let former = format!("sim-regressions/flaky/sh-{:08x}.txt", crc32fast::hash(b"sh late Tr0ub4dor "));
+    let text = format!("# kept\n{}", read_all(&project, "sim-regressions"));
+    std::fs::remove_file(&files[0]).unwrap();
+    project.write(&former, &text);
+    assert_eq!(search("Tr0ub4dor"), files);
+    assert_eq!(search("r0tatedOne"), files);
+    assert!(read_all(&project, "sim-regressions").starts_with(&text));
+}
+
+#[test]
 fn a_history_is_masked_and_stays_valid() {
     let compose = "
 services:
