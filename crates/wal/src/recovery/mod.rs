@@ -460,4 +460,7 @@ fn fresh(options: Options, log_id: crate::LogId, discard: Option<SegmentId>, met
 }
 
 /// How much of a newest segment is read at a time: little enough to stay in the processor's cache.
-const READ_BYTES: u64 = 256 << 10;
+///
+/// The extra bytes move the reads off the page boundaries. glibc puts a large buffer 16 bytes into a page, and AMD's
+/// Zen 3 copies five times slower from the start of a page to that address.
+const READ_BYTES: u64 = (256 << 10) + 64;
