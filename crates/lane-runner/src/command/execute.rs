@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
@@ -36,6 +37,8 @@ pub(super) fn execute(command: &mut Command, log: &mut File) -> Result<Finished,
         let limit = getrlimit(Resource::Fsize);
         let current = Some(limit.current.map_or(FILE_BYTES_MAX, |bytes| bytes.min(FILE_BYTES_MAX)));
         setrlimit(Resource::Fsize, Rlimit { current, ..limit })?;
+        // Python ignores this signal, and a child inherits that. A handler gives the command the default action.
+        signal_hook::flag::register(Signal::XFSZ.as_raw(), Arc::default())?;
     }
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(|error| {
         CommandError::Aborted(format!("could not start {}: {error}", command.get_program().display()))

@@ -23,7 +23,10 @@ fn endless_output_ends_at_the_limit() {
 #[test]
 fn large_files_end_at_the_limit() {
     let project = Project::new();
-    project.check("-- dd if=/dev/null of=big bs=1048576 seek=2049").check(1, &["beyond the limit of 2 GiB"]);
+    let too_large = "-- dd if=/dev/null of=big bs=1048576 seek=2049";
+    project.check(too_large).check(1, &["beyond the limit of 2 GiB"]);
+    let ignoring = format!("trap '' XFSZ; samestep-check --iterations 2 {too_large}");
+    project.shell(&ignoring).check(1, &["beyond the limit of 2 GiB"]);
     project.shell("dd if=/dev/null of=big bs=1048576 seek=1025").check(0, &[]);
     project.check("-- true").check_refused("has more than 1 GiB");
     project.show("--exclude big -- true").check(0, &[]);
