@@ -23,6 +23,8 @@ pub(super) fn is_refusal(error: &io::Error) -> bool {
 }
 
 /// The error of a sync that is part of a write. Whatever its cause is, a retry must not follow it.
+///
+/// An error of the kind `Other` is not wrapped again, because the message of a poisoned log depends on its direct cause.
 pub(super) fn failed_sync(error: io::Error) -> io::Error {
     if error.kind() == io::ErrorKind::Other { error } else { io::Error::other(error) }
 }
