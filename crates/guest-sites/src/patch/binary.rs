@@ -12,6 +12,8 @@ use super::symbols::{self, Role};
 pub(super) struct Binary<'a> {
     pub(super) entry: u64,
     pub(super) text: Section<'a>,
+    /// The read-only data.
+    pub(super) constants: Section<'a>,
     /// The first address of each function and that of its unwind entry, sorted. Stripped binaries have them too.
     functions: &'a [[u8; 8]],
     /// The address from which `functions` counts.
@@ -29,6 +31,7 @@ pub(super) struct Section<'a> {
 impl<'a> Binary<'a> {
     pub(super) fn parse(bytes: &'a [u8]) -> Result<Self, String> {
         let file = ElfFile64::parse(bytes).map_err(|error| error.to_string())?;
+        let constants = section(&file, ".rodata").unwrap_or_default();
         let section = |name| section(&file, name).ok_or_else(|| format!("it has no section {name}"));
         let (text, index, unwind_entries) =
             (section(".text")?, section(".eh_frame_hdr")?, section(".eh_frame")?);
@@ -39,7 +42,8 @@ impl<'a> Binary<'a> {
         let count = u32::from_le_bytes([*a, *b, *c, *d]) as usize;
         let functions =
             functions.as_chunks().0.get(..count).ok_or("its section .eh_frame_hdr is truncated")?;
-        Ok(Self { entry: file.entry(), text, functions, functions_base: index.address, unwind_entries, file })
+        let functions_base = index.address;
+        Ok(Self { entry: file.entry(), text, constants, functions, functions_base, unwind_entries, file })
     }
 
     /// The function that contains `address`.
@@ -52,11 +56,6 @@ impl<'a> Binary<'a> {
         let length = self.unwind_entries.from(resolve(entry) + 12).first_chunk()?;
         let start = resolve([a, b, c, d]);
         Some(start..start + u64::from(u32::from_le_bytes(*length))).filter(|range| range.contains(&address))
-    }
-
-    /// The read-only data from `address` on.
-    pub(super) fn constants(&self, address: u64) -> &'a [u8] {
-        section(&self.file, ".rodata").unwrap_or_default().from(address)
     }
 
     /// The functions that have a role, sorted. A stripped binary has none.

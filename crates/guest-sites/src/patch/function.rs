@@ -19,7 +19,9 @@ pub(super) struct Found<'a> {
     pub(super) code: &'a [u8],
 }
 
+/// A function, decoded for the sites of one group.
 pub(super) struct Function<'a> {
+    group: Group,
     code: &'a [u8],
     instructions: Vec<Instruction>,
     /// The addresses that a jump may lead to. `None` if they are unknown.
@@ -28,19 +30,28 @@ pub(super) struct Function<'a> {
 
 impl<'a> Function<'a> {
     /// Returns `None` if the range has anything but instructions.
-    pub(super) fn decode(binary: &Binary<'a>, range: &Range<u64>) -> Option<Self> {
-        Self::new(binary.text.range(range), range.start, |address| binary.constants(address))
+    pub(super) fn decode(binary: &Binary<'a>, range: &Range<u64>, group: Group) -> Option<Self> {
+        Self::new(binary.text.range(range), range.start, group, |address| binary.constants.from(address))
     }
 
     /// Decodes `code` at `start`. `constants` returns the read-only data from an address on.
-    pub(super) fn new(code: &'a [u8], start: u64, constants: impl Fn(u64) -> &'a [u8]) -> Option<Self> {
+    pub(super) fn new(
+        code: &'a [u8],
+        start: u64,
+        group: Group,
+        constants: impl Fn(u64) -> &'a [u8],
+    ) -> Option<Self> {
         let instructions: Vec<_> =
             Decoder::with_ip(64, code, start, DecoderOptions::NONE).into_iter().collect();
         if instructions.is_empty() || instructions.iter().any(Instruction::is_invalid) {
             return None;
         }
-        let targets = jump_targets(&instructions, &(start..start + code.len() as u64), constants);
-        Some(Self { code, instructions, targets })
+        let targets = match group {
+            // Such a site displaces no other instruction.
+            Group::Machine => None,
+            Group::Threads => jump_targets(&instructions, &(start..start + code.len() as u64), constants),
+        };
+        Some(Self { group, code, instructions, targets })
     }
 
     /// The site at the start of the function.
@@ -48,7 +59,24 @@ impl<'a> Function<'a> {
         self.found(Kind::Function, 0, self.displaced_count(0, &[]))
     }
 
-    pub(super) fn sites(&self, group: Group) -> Vec<Found<'a>> {
+    pub(super) fn sites(&self) -> Vec<Found<'a>> {
+        match self.group {
+            Group::Machine => self.machine_sites(),
+            Group::Threads => self.thread_sites(),
+        }
+    }
+
+    fn machine_sites(&self) -> Vec<Found<'a>> {
+        let mut sites = Vec::new();
+        for (index, instruction) in self.instructions.iter().enumerate() {
+            if let Some(kind) = kind_of(instruction).filter(|kind| is_machine(*kind)) {
+                sites.push(self.found(kind, index, 1));
+            }
+        }
+        sites
+    }
+
+    fn thread_sites(&self) -> Vec<Found<'a>> {
         let mut kinds: Vec<_> = self.instructions.iter().map(kind_of).collect();
         for (end, jump) in self.instructions.iter().enumerate() {
             if (jump.is_jcc_short() || jump.is_jmp_short())
@@ -60,12 +88,8 @@ impl<'a> Function<'a> {
             }
         }
         let site = |(index, kind): (usize, &Option<Kind>)| {
-            let kind = (*kind)?;
-            match (group, matches!(kind, Kind::Counter | Kind::CounterAndCpu | Kind::Random)) {
-                (Group::Machine, true) => Some(self.found(kind, index, 1)),
-                (Group::Threads, false) => Some(self.found(kind, index, self.displaced_count(index, &kinds))),
-                _ => None,
-            }
+            let kind = kind.filter(|kind| !is_machine(*kind))?;
+            Some(self.found(kind, index, self.displaced_count(index, &kinds)))
         };
         kinds.iter().enumerate().filter_map(site).collect()
     }
@@ -191,6 +215,10 @@ pub(super) fn kind_of(instruction: &Instruction) -> Option<Kind> {
         Mnemonic::Xchg if instruction.op0_kind() == OpKind::Memory => Some(Kind::Atomic),
         _ => instruction.has_lock_prefix().then_some(Kind::Atomic),
     }
+}
+
+fn is_machine(kind: Kind) -> bool {
+    matches!(kind, Kind::Counter | Kind::CounterAndCpu | Kind::Random)
 }
 
 /// Whether this code returns before it branches. A jump back to it is no loop: compilers share their epilogues.

@@ -23,10 +23,10 @@ pub(super) fn scan<'a>(binary: &Binary<'a>, group: Group, atomic_functions: &[Ra
             && (group == Group::Machine || is_likely(binary, &range, candidate))
         {
             decoded_until = range.end;
-            sites.extend(Function::decode(binary, &range).map_or_default(|function| function.sites(group)));
+            sites.extend(Function::decode(binary, &range, group).map_or_default(|function| function.sites()));
         }
     }
-    let decoded = atomic_functions.iter().filter_map(|range| Function::decode(binary, range));
+    let decoded = atomic_functions.iter().filter_map(|range| Function::decode(binary, range, Group::Threads));
     sites.extend(decoded.map(|function| function.entry()));
     sites.sort_by_key(|site| site.instructions[0].ip());
     sites

@@ -8,8 +8,8 @@ const START: u64 = 0x1000;
 /// The offset, kind and moved length of each site in a function. `table` is read-only data at any address.
 fn sites(code: &[&[u8]], table: &[u8]) -> Vec<(u64, Kind, usize)> {
     let code = code.concat();
-    let function = Function::new(&code, START, |_| table).expect("the code is valid");
-    let all = [Group::Machine, Group::Threads].into_iter().flat_map(|group| function.sites(group));
+    let function = |group| Function::new(&code, START, group, |_| table).expect("the code is valid");
+    let all = [Group::Machine, Group::Threads].into_iter().flat_map(|group| function(group).sites());
     all.map(|site| (site.instructions[0].ip() - START, site.kind, site.code.len())).collect()
 }
 
