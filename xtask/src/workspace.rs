@@ -16,7 +16,21 @@ pub(crate) fn root() -> PathBuf {
 pub(crate) fn cargo() -> Command {
     #[expect(clippy::disallowed_methods, reason = "cargo passes its path to child processes")]
     let cargo = std::env::var_os("CARGO");
-    Command::new(cargo.unwrap_or_else(|| OsString::from("cargo")))
+    let mut command = Command::new(cargo.unwrap_or_else(|| OsString::from("cargo")));
+    remove_cargo_variables(&mut command);
+    command
+}
+
+/// Removes the variables that `cargo xtask` has set. The build script of ring watches them, and would run again after each
+/// other use of Cargo.
+pub(crate) fn remove_cargo_variables(command: &mut Command) {
+    for (key, _) in std::env::vars_os() {
+        if key == "CARGO"
+            || ["CARGO_MANIFEST_", "CARGO_PKG_"].iter().any(|start| key.to_string_lossy().starts_with(start))
+        {
+            command.env_remove(key);
+        }
+    }
 }
 
 /// Prints a line to stdout. If the reader has gone, as with `| head`, the line is lost, and the task goes on.

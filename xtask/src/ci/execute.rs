@@ -20,7 +20,7 @@ use crate::ci::row::{Filter, Mode, Row};
 use crate::ci::rows::ROWS;
 use crate::ci::{cpu_time, tools};
 use crate::lanes::{owner, package};
-use crate::workspace::{print_line, root};
+use crate::workspace::{print_line, remove_cargo_variables, root};
 
 /// Arguments of the process of a row.
 #[derive(Debug, Args)]
@@ -150,14 +150,7 @@ fn command(words: &[String], dir: &Path) -> Command {
     let (program, args) = words[variables.len()..].split_first().expect("a command must have a program");
     let mut command =
         if program.contains('/') { Command::new(dir.join(program)) } else { Command::new(program) };
-    // `cargo xtask` has set these. Some build scripts watch them, and would run again after each other use of Cargo.
-    for (key, _) in env::vars_os() {
-        if key == "CARGO"
-            || ["CARGO_MANIFEST_", "CARGO_PKG_"].iter().any(|start| key.to_string_lossy().starts_with(start))
-        {
-            command.env_remove(key);
-        }
-    }
+    remove_cargo_variables(&mut command);
     command.args(args).envs(variables).current_dir(dir);
     command
 }

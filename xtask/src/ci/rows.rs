@@ -70,6 +70,13 @@ pub(super) const ROWS: &[Row] = &[
         ..ROW
     },
     Row {
+        name: "built-once",
+        is_quick: true,
+        commands: &[".ci/built-once"],
+        files: &["*Cargo.lock", "*Cargo.toml", ".ci/built-once"],
+        ..ROW
+    },
+    Row {
         name: "own-lanes",
         commands: &[".ci/own-lanes"],
         packages: |package| package.is_in(&["crates/lane-runner"]),
