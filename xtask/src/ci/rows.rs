@@ -218,12 +218,14 @@ pub(super) const ROWS: &[Row] = &[
         name: "single-threaded-openraft",
         commands: &["cargo check -p samestep-wal --features openraft,openraft/singlethreaded"],
         packages: |package| package.is_in(&["crates/wal"]),
+        only_in: Some(Mode::Long),
         ..ROOT
     },
     Row {
         name: "lmdb-without-piers",
         commands: &["cargo test -p samestep-lmdb-replay --no-default-features"],
         packages: |package| package.is_in(&["crates/lmdb-replay"]),
+        only_in: Some(Mode::Long),
         ..ROOT
     },
     Row {
