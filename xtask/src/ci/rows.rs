@@ -150,7 +150,7 @@ pub(super) const ROWS: &[Row] = &[
         only_in: Some(Mode::Long),
         ..ROOT_LINT
     },
-    // These three rows check the columns of docs/guide/src/install.md.
+    // These rows check the columns of docs/guide/src/install.md.
     Row {
         name: "windows",
         is_quick: true,
@@ -172,7 +172,18 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "arm64",
         is_quick: true,
+        // These crates and features have code for Linux alone. The row `macos` checks all other code on arm64.
+        commands: &[".ci/cross-check aarch64-unknown-linux-gnu -p samestep-guest -p samestep-lane-runner \
+            -p samestep-lmdb-log -p samestep-sim -p samestep-tokio-providers -p samestep-uring-rt -p samestep-wal \
+            --features samestep-lane-runner/check,samestep-sim/intercept,samestep-uring-rt/cli,samestep-uring-rt/stall-symbols"],
+        only_in: Some(Mode::Default),
+        needs: &[ARM64_STD],
+        ..ROOT_CROSS
+    },
+    Row {
+        name: "arm64-all",
         commands: &[".ci/cross-check aarch64-unknown-linux-gnu --workspace --all-features"],
+        only_in: Some(Mode::Long),
         needs: &[ARM64_STD],
         ..ROOT_CROSS
     },
