@@ -17,6 +17,7 @@ use samestep_replicated_kv::machine::ALL_KEYS;
 use samestep_replicated_kv::operation::{Action, decode};
 use samestep_replicated_kv::server;
 use samestep_sim::{Chaos, Check, FaultFamily, SimContext, SimProviders, Test, assert_sometimes};
+use samestep_test_support::size;
 use samestep_workloads::oracle::{Answer, RegisterOperation, RegisterOutcome, Registers};
 use samestep_workloads::{AsyncClient, Fallible, Watcher, Workload};
 
@@ -24,18 +25,20 @@ use self::connection::{Connection, insist};
 
 #[test]
 fn the_store_survives_a_datacenter() {
-    search(Chaos::datacenter().with_old_disks());
+    search(Check::new(), Chaos::datacenter().with_old_disks());
 }
 
 #[test]
 fn the_store_survives_bad_disks() {
     // A latent error loses durable sectors, after which an operator must replace the node.
-    search(Chaos::datacenter().with_bad_disks().without(FaultFamily::LatentError));
+    let chaos = Chaos::datacenter().with_bad_disks().without(FaultFamily::LatentError);
+    // The search above has the branches and the other strategies that follow the first 32 runs.
+    search(Check::new().seeds(size(32, 128)), chaos);
 }
 
-fn search(chaos: Chaos) {
+fn search(check: Check, chaos: Chaos) {
     let chaos = chaos.for_secs(FAULT_SECS);
-    let report = Check::new().without_regressions().report(|test| define(test, chaos.clone()));
+    let report = check.without_regressions().report(|test| define(test, chaos.clone()));
     println!("{}", report.text());
     assert!(report.is_ok());
     let assertions = report.assertions();
