@@ -172,7 +172,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "arm64",
         is_quick: true,
-        // These crates and features have code for Linux alone. The row `macos` checks all other code on arm64.
+        // The published crates and features with Linux-specific code. The row `macos` checks the portable code on arm64.
         commands: &[".ci/cross-check aarch64-unknown-linux-gnu -p samestep-guest -p samestep-lane-runner \
             -p samestep-lmdb-log -p samestep-sim -p samestep-tokio-providers -p samestep-uring-rt -p samestep-wal \
             --features samestep-lane-runner/check,samestep-sim/intercept,samestep-uring-rt/cli,samestep-uring-rt/stall-symbols"],
