@@ -3,7 +3,7 @@
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../../crates/wal/tests/it/any_files.rs"]
+#[path = "../../../crates/integration-tests/tests/wal/any_files.rs"]
 mod any_files;
 #[path = "../../../crates/wal/tests/support/mod.rs"]
 mod support;

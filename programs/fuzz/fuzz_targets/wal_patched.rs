@@ -5,12 +5,12 @@
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../../crates/wal/tests/it/model.rs"]
+#[path = "../../../crates/integration-tests/tests/wal/model.rs"]
 #[expect(dead_code, reason = "the tests of crashes use more of it")]
 mod model;
-#[path = "../../../crates/wal/tests/it/patched.rs"]
+#[path = "../../../crates/integration-tests/tests/wal/patched.rs"]
 mod patched;
-#[path = "../../../crates/wal/tests/it/sample.rs"]
+#[path = "../../../crates/integration-tests/tests/wal/sample.rs"]
 #[expect(dead_code, reason = "other corruption is tested elsewhere")]
 mod sample;
 #[path = "../../../crates/wal/tests/support/mod.rs"]

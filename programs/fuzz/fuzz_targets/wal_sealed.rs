@@ -4,7 +4,7 @@
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../../crates/wal/tests/it/any_files.rs"]
+#[path = "../../../crates/integration-tests/tests/wal/any_files.rs"]
 #[expect(dead_code, reason = "the other target takes checksums as they are")]
 mod any_files;
 #[path = "../../../crates/wal/tests/support/mod.rs"]

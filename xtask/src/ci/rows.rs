@@ -157,7 +157,7 @@ pub(super) const ROWS: &[Row] = &[
         commands: &[
             ".ci/cross-check x86_64-pc-windows-msvc --workspace --all-features --exclude samestep-lane* \
             --exclude samestep-lmdb-* --exclude samestep-outbox --exclude samestep-replica --exclude samestep-test-support \
-            --exclude samestep-tokio-providers --exclude samestep-wal --exclude samestep-xtask",
+            --exclude samestep-integration-tests --exclude samestep-tokio-providers --exclude samestep-wal --exclude samestep-xtask",
         ],
         needs: &[WINDOWS_STD],
         ..ROOT_CROSS

@@ -134,7 +134,7 @@ fn a_dev_dependency_affects_only_the_tests_that_use_it() {
 
 #[test]
 fn a_test_affects_only_its_package() {
-    check("crates/wal/tests/it/load.rs", "rustfmt tests:wal", "lanes tests:outbox outer-tests");
+    check("crates/wal/tests/processes/kills.rs", "rustfmt tests:wal", "lanes tests:outbox outer-tests");
     check("cli/compose/tests/deleted.rs", "outer-tests:compose", "cli-tests tests");
 }
 

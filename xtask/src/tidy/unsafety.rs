@@ -98,7 +98,7 @@ const MODULES: &[(&str, &[&str])] = &[
     // Buffers for the contracts of other runtimes, and a bare ring as the baseline.
     ("benches/uring/src", &["pages", "raw"]),
     ("crates/wal/tests/flips", &["alloc"]),
-    ("crates/noun/tests/it", &["alloc"]),
+    ("crates/integration-tests/tests/noun", &["alloc"]),
     ("crates/sim/tests/allocations", &["alloc"]),
     // Keeps freed memory to detect writes to it.
     ("crates/uring-rt/tests/quarantine", &["alloc", "raw"]),

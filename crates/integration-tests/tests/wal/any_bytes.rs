@@ -41,7 +41,7 @@ fn verify_reports_segments_without_headers_as_corrupt() {
 /// Found by fuzzing: a `wal.meta` with a valid checksum said that every segment was pruned.
 #[test]
 fn a_meta_that_prunes_every_segment_is_survived() {
-    survive(include_bytes!("../findings/meta-prunes-every-segment"), Checksums::Fixed);
+    survive(include_bytes!("findings/meta-prunes-every-segment"), Checksums::Fixed);
 }
 
 /// The same with plausible numbers, and with numbers close to 2^64.

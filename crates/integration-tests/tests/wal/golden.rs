@@ -31,7 +31,7 @@ fn written_bytes_match_the_example_of_the_format_page() {
     assert_eq!(names, ["LOCK", "seg-00000000000000000001.wal", "wal.meta"]);
     assert_eq!([image[names[0]].len(), image[names[1]].len(), image[names[2]].len()], [0, 8192, 8192]);
     let written = dump("seg", &image[names[1]]) + &dump("meta", &image[names[2]]);
-    let page = include_str!("../../docs/wal-format.md");
+    let page = include_str!("../../../wal/docs/wal-format.md");
     let example = page.split("```hex\n").nth(1).unwrap().split("```").next().unwrap();
     assert_eq!(written, example);
 }
@@ -68,7 +68,7 @@ fn continue_golden(disk: &SimDisk) -> Image {
 }
 
 pub(crate) fn golden_files(name: &str) -> Image {
-    let dir = format!("{}/tests/golden/{name}", env!("CARGO_MANIFEST_DIR"));
+    let dir = format!("{}/../wal/tests/golden/{name}", env!("CARGO_MANIFEST_DIR"));
     let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let logs = files.filter(|path| path.extension().is_none_or(|extension| extension != "txt"));
     logs.map(|path| (path.file_name().unwrap().to_str().unwrap().to_owned(), std::fs::read(&path).unwrap()))
@@ -79,10 +79,10 @@ pub(crate) fn golden_files(name: &str) -> Image {
 /// without this crate.
 #[test]
 fn files_of_each_version_are_read() {
-    assert_eq!(read("v1", OpenOutcome::Clean), include_str!("../golden/v1/expected.txt"));
+    assert_eq!(read("v1", OpenOutcome::Clean), include_str!("../../../wal/tests/golden/v1/expected.txt"));
     // Without an end stamp, the stale bytes after the last record may be the trace of a write.
-    assert_eq!(read("v2", OpenOutcome::Recovered), include_str!("../golden/v2/expected.txt"));
-    assert_eq!(read("v2-stamps", OpenOutcome::Clean), include_str!("../golden/v2/expected.txt"));
+    assert_eq!(read("v2", OpenOutcome::Recovered), include_str!("../../../wal/tests/golden/v2/expected.txt"));
+    assert_eq!(read("v2-stamps", OpenOutcome::Clean), include_str!("../../../wal/tests/golden/v2/expected.txt"));
 }
 
 fn read(name: &str, outcome: OpenOutcome) -> String {

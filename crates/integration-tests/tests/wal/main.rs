@@ -28,7 +28,6 @@ mod prefixes;
 mod promises;
 mod provider_dirs;
 mod public;
-#[cfg(feature = "raft-rs")]
 mod raft_rs;
 mod random;
 mod random_async;
@@ -46,7 +45,7 @@ mod small_disk;
 mod snapshot;
 mod space;
 mod spinning;
-#[path = "../support/mod.rs"]
+#[path = "../../../wal/tests/support/mod.rs"]
 mod support;
 mod switch;
 mod threads;
