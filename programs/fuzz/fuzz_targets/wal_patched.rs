@@ -5,12 +5,12 @@
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../../crates/integration-tests/tests/wal/model.rs"]
+#[path = "../../../crates/wal/tests/support/model.rs"]
 #[expect(dead_code, reason = "the tests of crashes use more of it")]
 mod model;
 #[path = "../../../crates/integration-tests/tests/wal/patched.rs"]
 mod patched;
-#[path = "../../../crates/integration-tests/tests/wal/sample.rs"]
+#[path = "../../../crates/wal/tests/support/sample.rs"]
 #[expect(dead_code, reason = "other corruption is tested elsewhere")]
 mod sample;
 #[path = "../../../crates/wal/tests/support/mod.rs"]

@@ -21,6 +21,7 @@ mod local_wal;
 mod losses;
 mod lost_pages;
 mod mismatches;
+#[path = "../../../wal/tests/support/model.rs"]
 mod model;
 mod patched;
 mod poison;
@@ -39,6 +40,7 @@ mod recorder;
 mod recycling;
 mod removed;
 mod replay;
+#[path = "../../../wal/tests/support/sample.rs"]
 mod sample;
 mod send_wal;
 mod small_disk;

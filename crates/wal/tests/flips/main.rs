@@ -18,10 +18,10 @@ use crate::support::disk::{Image, SimDisk};
 use crate::support::hooked::Hooked;
 
 mod alloc;
-#[path = "../it/model.rs"]
+#[path = "../support/model.rs"]
 #[expect(dead_code, reason = "the tests of crashes and failures use more of it")]
 mod model;
-#[path = "../it/sample.rs"]
+#[path = "../support/sample.rs"]
 #[expect(dead_code, reason = "other corruption is tested elsewhere")]
 mod sample;
 #[path = "../support/mod.rs"]

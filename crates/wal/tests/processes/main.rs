@@ -14,7 +14,7 @@ mod failed_fsync;
 mod forks;
 mod kills;
 mod locks;
-#[path = "../it/model.rs"]
+#[path = "../support/model.rs"]
 #[expect(dead_code, reason = "the tests in memory use more of it")]
 mod model;
 #[cfg(target_os = "linux")]
