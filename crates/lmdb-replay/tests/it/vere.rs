@@ -5,7 +5,7 @@ use std::path::Path;
 
 use samestep_lmdb_replay::lock::ProcessIds;
 use samestep_lmdb_replay::vere::maintain::{
-    Appender, EpochFormat, MaintainError, PierSpec, Refusal, SalvageOptions, create_pier, salvage,
+    Appender, ChopOptions, EpochFormat, MaintainError, PierSpec, Refusal, RollOptions, SalvageOptions, create_pier, plan_chop, plan_roll, salvage,
 };
 use samestep_lmdb_replay::vere::{
     Access, Depth, DiskVersion, EventError, Identity, Pier, Problem, StoredEvent, verify,
@@ -353,6 +353,41 @@ fn a_flat_log_that_was_chopped_is_sound() {
     let log = pier.log().unwrap();
     let mut reader = log.reader(log.first().unwrap()).unwrap();
     assert_eq!(reader.next_event().unwrap().unwrap().number, 67);
+}
+
+/// Each length of an image up to its whole heap is tried, as the live snapshot and as the start of an epoch.
+#[test]
+fn a_truncated_image_is_refused_by_verify_roll_and_chop() {
+    const PAGE: usize = 16 * 1024;
+    let dir = tempfile::tempdir().unwrap();
+    // The offset of the heap's end, and its value for three pages.
+    for (is_64_bit, at, words) in [(0, 48, 3 * PAGE / 4), (1, 72, 3 * PAGE / 8)] {
+        let root = dir.path().join(at.to_string());
+        make_pier(&root, ZOD, 20);
+        let mut image = vec![0; 3 * PAGE];
+        for (at, word) in [(0, 5), (8, is_64_bit), (16, 20), (at, words as u64)] {
+            image[at..at + 8].copy_from_slice(&word.to_le_bytes());
+        }
+        let open = || Pier::open(&root, Access::Write, ProcessIds::Honour).unwrap();
+        let may_roll = || plan_roll(&open(), RollOptions::default()).is_ok();
+        let may_chop = || plan_chop(&open(), ChopOptions::default().keep(1)).is_ok();
+        let check = |dir: &str, is_allowed: &dyn Fn() -> bool| {
+            let path = root.join(dir).join("image.bin");
+            let short = [0, 23, 79, PAGE, 2 * PAGE, 3 * PAGE - 1].map(|len| image[..len].to_vec());
+            for bytes in short.into_iter().chain([vec![0; 3 * PAGE], [&image[..], &[0]].concat()]) {
+                fs::write(&path, &bytes).unwrap();
+                let is_found = problems(&root).iter().any(|it| matches!(it, Problem::SnapshotUnusable { .. }));
+                assert!(is_found && !is_allowed(), "{dir}, {} bytes", bytes.len());
+            }
+            fs::write(&path, &image).unwrap();
+            assert!(problems(&root).is_empty() && is_allowed(), "{dir}");
+        };
+        check(".urb/chk", &may_roll);
+        let pier = open();
+        plan_roll(&pier, RollOptions::default()).unwrap().run(&pier, |_| ()).unwrap();
+        drop(pier);
+        check(".urb/log/0i20", &may_chop);
+    }
 }
 
 /// The events around a corrupt page are checked, even if that page has the first event.

@@ -52,5 +52,5 @@ fn word(bytes: &[u8; RECORD_BYTES], at: usize) -> u64 {
 const RECORD_BYTES: usize = 24;
 /// The page size in snapshots, on every machine.
 pub(super) const PAGE_BYTES: u64 = 16 * 1024;
-const IMAGE_VERSION: u64 = 5;
+pub(super) const IMAGE_VERSION: u64 = 5;
 const SOUTH_VERSIONS: [u64; 3] = [2, 3, 4];

@@ -28,7 +28,7 @@ pub(in crate::vere) fn defect(dir: &Path) -> io::Result<Option<String>> {
     })
 }
 
-fn len_and_first_page(path: &Path) -> io::Result<(u64, Vec<u8>)> {
+pub(super) fn len_and_first_page(path: &Path) -> io::Result<(u64, Vec<u8>)> {
     let file = File::open(path)?;
     let len = file.metadata()?.len();
     let mut page = Vec::new();

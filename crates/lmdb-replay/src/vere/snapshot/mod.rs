@@ -2,3 +2,4 @@
 
 pub(super) mod event;
 pub(super) mod heap;
+pub(super) mod image;
