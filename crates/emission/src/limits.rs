@@ -6,8 +6,8 @@
 /// Byte limits count payloads and snapshots. An event that is pending in several subscriptions counts once in each,
 /// but its payload counts once in `bytes_max`: see [`Outbox::pending_bytes`](crate::Outbox::pending_bytes).
 ///
-/// If a limit is too low, events are rejected or dropped, as each subscription's [`OverflowPolicy`] says. If a limit is
-/// too high, every replica may need more memory than it has.
+/// If a limit is too low, events are rejected or dropped, according to each subscription's
+/// [`OverflowPolicy`]. If a limit is too high, every replica may run out of memory.
 ///
 /// [`OverflowPolicy`]: crate::OverflowPolicy
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,10 +8,12 @@ use crate::relay::{Delivery, DeliveryKind};
 
 /// Removes duplicates and detects gaps at the client. Each delivery gets a [`Verdict`].
 ///
-/// Store the effects of each event and its [`ResumeToken`] in one atomic step. After a crash, [`resume`](Self::resume)
-/// from the stored token. Then each event is processed once, however often it is sent.
+/// Store the effects of each event and its [`ResumeToken`] atomically. After a crash,
+/// [`resume`](Self::resume) from the stored token. Then each event is processed once, even if it is sent
+/// several times.
 ///
-/// 1. After connecting, send [`token`](Self::token), and pass the answer to [`handle_resumed`](Self::handle_resumed).
+/// 1. After connecting, send [`token`](Self::token), and pass the response to
+///    [`handle_resumed`](Self::handle_resumed).
 /// 2. Pass each delivery to [`handle_delivery`](Self::handle_delivery), and act on the returned [`Verdict`].
 ///    Confirm it with [`confirm_with_token`](Self::confirm_with_token).
 /// 3. Send the acknowledgements that [`poll_ack`](Self::poll_ack) returns.
@@ -58,10 +60,11 @@ enum State {
 /// The action that the client must take for a delivery. This enum is exhaustive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Process the event. Store its effects and its token or [`Position`] in one atomic step, then confirm it.
+    /// Process the event. Atomically store its effects and its token or [`Position`], and then confirm the
+    /// delivery.
     Process,
-    /// Replace the client's state with the snapshot. Store this state and the snapshot's token or [`Position`] in one
-    /// atomic step, then confirm it.
+    /// Replace the client's state with the snapshot. Atomically store this state and the snapshot's token or
+    /// [`Position`], and then confirm the delivery.
     Replace,
     /// The event was processed before. Ignore it.
     Duplicate,
@@ -71,22 +74,23 @@ pub enum Verdict {
     Gap,
     /// The delivery is for another subscription. Ignore it.
     Foreign,
-    /// The delivery came before the answer to the request, or before [`Receiver::restart`] where the answer requires
-    /// that call. Ignore the delivery: the leader will send it again.
+    /// The delivery arrived before the response to the reconnect request, or before a call of
+    /// [`Receiver::restart`] that the response requires. Ignore the delivery: the leader will send it again.
     Unexpected,
 }
 
-/// How a client continues after the answer to its [`Reconnect`] request. This enum is exhaustive.
+/// How a client continues after the response to its [`Reconnect`] request. This enum is exhaustive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resumption {
     /// No event is missing. The deliveries continue after the last processed event.
     Continue,
-    /// Some events are gone, but there is a snapshot of them. It is the first delivery, and later events follow.
+    /// Some events were removed, but a snapshot covers them. The snapshot is the first delivery, and later
+    /// events follow.
     Replace,
-    /// Events are gone, and there is no snapshot of them. Reconnect later, when there may be a snapshot, or accept the
-    /// loss with [`Receiver::restart`].
+    /// Events were removed, and no snapshot covers them. Reconnect later, when there may be a snapshot, or
+    /// accept the loss with [`Receiver::restart`].
     Lost {
-        /// Position of the first event that is gone.
+        /// Position of the first removed event.
         first: Seq,
         /// Position of the first event that is available.
         next: Seq,
@@ -98,7 +102,7 @@ pub enum Resumption {
     },
     /// The subscription does not exist, or belongs to another client. Subscribe to the topic again.
     Gone,
-    /// The answer does not match the request of this receiver, or comes from a deposed leader. Reconnect.
+    /// The response does not match the request of this receiver, or comes from a deposed leader. Reconnect.
     Mismatch,
 }
 
@@ -110,22 +114,23 @@ impl Receiver {
         Self { subscription, client, position, term, acked, state: State::Waiting, tokens: None }
     }
 
-    /// Creates the receiver of a client that has stored `token`. A new client starts with [`ResumeToken::new`].
+    /// Creates the receiver of a client that stored `token`. A new client starts with [`ResumeToken::new`].
     pub fn resume(client: ClientId, token: ResumeToken) -> Self {
         let tokens = Some(Tokens { current: token, answered: token });
         Self { term: token.term, tokens, ..Self::new(token.subscription, client, token.position) }
     }
 
-    /// The token of the newest processed event, with the newest term. Send it after connecting. `None` if the receiver
-    /// has only had bare positions.
+    /// The token of the newest processed event, with the newest term. Send it after connecting. `None` if the
+    /// receiver uses only bare positions.
     pub fn token(&self) -> Option<ResumeToken> {
         self.tokens.map(|tokens| ResumeToken { term: self.term, ..tokens.current })
     }
 
     /// Handles the result of [`Relay::handle_resume`](crate::Relay::handle_resume) for [`Self::token`].
     ///
-    /// The relay has checked the term. If it answers with a lower one, its log was restored from a backup, and the
-    /// receiver adopts that term. So pass only the answer that arrives on the current connection.
+    /// The relay already checked the term. If the response carries a lower term, the relay's log was restored
+    /// from a backup, and the receiver adopts that term. So pass only the response that arrives on the
+    /// current connection.
     pub fn handle_resumed(&mut self, answer: Answer, token: ResumeToken) -> Resumption {
         let Some(Tokens { current, .. }) = self.tokens.filter(|_| token.subscription == self.subscription)
         else {
@@ -140,7 +145,7 @@ impl Receiver {
         resumption
     }
 
-    /// Handles the answer to [`Self::request`]. `term` is the term of the leader that answered.
+    /// Handles the response to [`Self::request`]. `term` is the term of the leader that responded.
     pub fn handle_answer(&mut self, answer: Answer, term: Term) -> Resumption {
         if term < self.term {
             return Resumption::Mismatch;
@@ -226,8 +231,8 @@ impl Receiver {
     ///
     /// # Panics
     ///
-    /// If the verdict on `delivery` was neither [`Verdict::Process`] nor [`Verdict::Replace`]. Without this check, an
-    /// event could be lost. Also if the receiver has a token: use [`Self::confirm_with_token`].
+    /// If the verdict on `delivery` was neither [`Verdict::Process`] nor [`Verdict::Replace`]. Without this
+    /// check, an event could be lost. Also if the receiver uses tokens: call [`Self::confirm_with_token`].
     pub fn confirm(&mut self, delivery: &Delivery<'_>) {
         assert!(self.tokens.is_none(), "a receiver with a resume token needs `Receiver::confirm_with_token`");
         self.advance(delivery);
@@ -259,8 +264,8 @@ impl Receiver {
         self.state = State::Streaming;
     }
 
-    /// After [`Resumption::Lost`] or [`Resumption::Diverged`], continues from the position in the answer. In any other
-    /// state, this method does nothing.
+    /// After [`Resumption::Lost`] or [`Resumption::Diverged`], continues from the position in the response.
+    /// In any other state, this method does nothing.
     ///
     /// After `Lost`, this call accepts the loss. After `Diverged`, first undo the effects of the events that are not in
     /// the log. Store [`Self::token`] or [`Self::position`] after the call.

@@ -1,11 +1,13 @@
 //! An outbox whose events stay in the log: each subscriber is a cursor into it. `samestep-outbox` is built on it.
 //!
-//! [`Outbox`](crate::Outbox) keeps pending payloads in memory. A [`Backlog`] keeps none, so its size depends only on
-//! the numbers of topics, subscribers and producers. Each call decides first, and returns records only for an accepted
-//! change. So a reader needs no state: every [`Event`] in the log was published.
+//! [`Outbox`](crate::Outbox) keeps pending payloads in memory. A [`Backlog`] keeps none, so its size depends
+//! only on the numbers of topics, subscribers and producers. Each call validates its change first, and
+//! returns records only if it accepts the change. So a reader of the log needs no state: every [`Event`] in
+//! the log was published.
 //!
-//! Append the records of one call atomically, at the [`Backlog::next_index`] from before the call. If that fails,
-//! restore the backlog from its snapshot and the log. Equal calls give equal records, so replicas have equal logs.
+//! Append the records of one call atomically, starting at the index that [`Backlog::next_index`] returned
+//! before the call. If the append fails, restore the backlog from its snapshot and the log. The same calls
+//! produce the same records, so the logs of all replicas are identical.
 //!
 //! ```
 //! use samestep_emission::Index;
@@ -39,10 +41,12 @@ pub use refusal::{Refusal, check_name};
 pub use token::Token;
 use topic::{Point, Topic};
 
-/// The cursors of all subscribers, and the numbers that producers have used.
+/// The state of an outbox whose events stay in the log: the cursors of all subscribers, and the numbers that
+/// producers have used.
 ///
-/// A topic keeps each event until all its subscribers have acknowledged it. A topic without subscribers keeps its
-/// events for the first one. There can be 65,536 topics, 65,536 subscriptions and 4,096 producers.
+/// A topic retains each event until all its subscribers have acknowledged it. A topic without subscribers
+/// retains its events for the first subscriber. A backlog holds at most 65,536 topics, 65,536 subscriptions
+/// and 4,096 producers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backlog {
     /// The end of the log.
@@ -60,13 +64,14 @@ pub struct Backlog {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Cursor {
-    /// Index of the record that created the subscription. A later one of the same name has another.
+    /// Index of the record that created the subscription. It distinguishes this subscription from a later one
+    /// with the same name.
     pub created: Index,
     /// Sequence number of the newest acknowledged event.
     pub acknowledged: u64,
     /// Sequence number of the topic's newest event.
     pub published: u64,
-    /// No unacknowledged event precedes this entry.
+    /// Index of the log entry at which to start reading. No unacknowledged event precedes it.
     pub read_from: Index,
 }
 
@@ -86,7 +91,7 @@ impl Default for Backlog {
 }
 
 impl Backlog {
-    /// The backlog of an empty log, whose first entry gets index 1.
+    /// Creates the backlog of an empty log, whose first entry gets index 1.
     pub fn new() -> Self {
         Self {
             end: Point { index: 1, offset: 0 },
@@ -98,10 +103,12 @@ impl Backlog {
         }
     }
 
-    /// Publishes all `events`, which are pairs of topic and payload, or none. Adds one record per event to `out`.
+    /// Publishes `events`, which are pairs of topic and payload, atomically. Adds one record per event to
+    /// `out`.
     ///
-    /// `nonce` enters the tokens. Draw a new one at each start of the process: a log that is restored from a backup
-    /// then never repeats a token. `bytes_max` is the limit of [`Self::bytes`].
+    /// `nonce` is hashed into the tokens. Generate a new random nonce each time the process starts, so that a
+    /// log that is restored from a backup never repeats a token. `bytes_max` is the upper limit for
+    /// [`Self::bytes`].
     ///
     /// ```
     /// # use samestep_emission::{Index, backlog::{Backlog, Event}};
@@ -146,8 +153,8 @@ impl Backlog {
         Ok(Published::New)
     }
 
-    /// Creates the subscription of `name` to `topic`, unless it exists. It starts at the oldest event that the topic
-    /// keeps.
+    /// Subscribes `name` to `topic`, unless that subscription exists. A new subscription starts at the oldest
+    /// event that the topic retains.
     ///
     /// # Errors
     ///
@@ -162,7 +169,8 @@ impl Backlog {
         Ok(())
     }
 
-    /// Acknowledges all events up to that of `token`. Pass a client's token to [`Self::check_token`] first.
+    /// Acknowledges all events up to and including the one that `token` identifies. If the token comes from a
+    /// client, validate it with [`Self::check_token`] first.
     ///
     /// ```
     /// # use samestep_emission::{Index, backlog::{Backlog, Event}};
@@ -177,7 +185,7 @@ impl Backlog {
     ///
     /// # Errors
     ///
-    /// [`Refusal`] if the subscription does not exist, or `token` cannot be one of its events.
+    /// [`Refusal`] if the subscription does not exist, or `token` cannot belong to one of its events.
     pub fn acknowledge(
         &mut self,
         topic: &str,
@@ -196,7 +204,8 @@ impl Backlog {
         Ok(())
     }
 
-    /// Removes the subscription, if it exists. If it was the topic's last one, also drops the topic's pending events.
+    /// Removes the subscription, if it exists. If it was the topic's last subscription, also drops the
+    /// topic's pending events.
     ///
     /// # Errors
     ///
@@ -215,8 +224,9 @@ impl Backlog {
         }
     }
 
-    /// Makes the calls in `change` without moving the end of the log. Discard their records, and write a
-    /// [snapshot](Self::snapshot) instead. So subscribers can acknowledge while the log has no space.
+    /// Runs the calls in `change` without advancing the end of the log. Discard their records, and write a
+    /// [snapshot](Self::snapshot) instead. This lets subscribers acknowledge events while the log is out of
+    /// space.
     ///
     /// # Panics
     ///
@@ -229,13 +239,14 @@ impl Backlog {
         outcome
     }
 
-    /// Checks that subscriber `name` gets every event of `topic` after `token`, and no other. The subscription need not
-    /// exist yet. `entry` is the log entry at [`Token::index`], if the log has it.
+    /// Checks that subscriber `name` can resume after `token`: it would receive every later event of `topic`,
+    /// and no other. The subscription need not exist yet. `entry` is the log entry at [`Token::index`], if
+    /// the log contains it.
     ///
     /// # Errors
     ///
-    /// [`Refusal::Expired`] if later events are acknowledged, and [`Refusal::UnknownToken`] if the log has no such
-    /// event.
+    /// [`Refusal::Expired`] if later events are already acknowledged, and [`Refusal::UnknownToken`] if the
+    /// log contains no such event.
     pub fn check_token(
         &self,
         topic: &str,
@@ -258,12 +269,12 @@ impl Backlog {
         }
     }
 
-    /// Applies the log entry at [`Self::next_index`], after a restart.
+    /// Applies the log entry at [`Self::next_index`]. Use this method to recover after a restart.
     ///
     /// # Errors
     ///
-    /// [`DecodeError`] if the entry is corrupt, is from a later version, or does not continue this state. The backlog
-    /// is then unchanged.
+    /// [`DecodeError`] if the entry is corrupt, is from a later version, or does not follow from the current
+    /// state. The backlog is then unchanged.
     pub fn replay(&mut self, entry: &[u8]) -> Result<(), DecodeError> {
         let record = Record::decode(self.next_index(), entry)?;
         DecodeError::check("position", self.fits(&record))?;
@@ -276,24 +287,25 @@ impl Backlog {
         Index::new(self.end.index)
     }
 
-    /// The oldest entry that a subscriber may need. Once a snapshot of this state is durable, earlier ones can be
-    /// pruned.
+    /// Index of the oldest entry that a subscriber may still need. Once a snapshot of this state is durable,
+    /// earlier entries can be pruned.
     pub fn needed_from(&self) -> Index {
         Index::new(self.pins.first().map_or(self.end, |(pin, _)| *pin).index)
     }
 
-    /// Size of the log from [`Self::needed_from`] on. A record counts with its names, its payload and 96 bytes.
+    /// Size of the log from [`Self::needed_from`] to its end, in bytes. Each record counts as the length of
+    /// its names and its payload, plus 96 bytes.
     pub fn bytes(&self) -> u64 {
         self.pins.first().map_or(0, |(pin, _)| self.end.offset - pin.offset)
     }
 
-    /// Like [`Self::bytes`], for all records that the log ever had.
+    /// Like [`Self::bytes`], but counts all records that were ever appended to the log.
     pub fn total_bytes(&self) -> u64 {
         self.end.offset
     }
 
-    /// A hash of the log's size and of all events that the present topics ever had. Replicas that have made the same
-    /// calls have the same one, also in later versions.
+    /// A hash of the log's size and of all events that were ever published to the existing topics. Replicas
+    /// that made the same calls compute the same hash, also in later versions of this crate.
     pub fn fingerprint(&self) -> u64 {
         History(self.histories).then([self.end.index, self.end.offset], &[]).0
     }
@@ -308,7 +320,7 @@ impl Backlog {
         self.topics.get(topic)?.cursor(name, self.end)
     }
 
-    /// Topic, name and cursor of every subscription, in the order of the names.
+    /// Iterates over the topic, subscriber name and cursor of every subscription, sorted by name.
     pub fn cursors(&self) -> impl Iterator<Item = (&str, &str, Cursor)> {
         self.topics.iter().flat_map(move |(topic, found)| {
             found
@@ -328,13 +340,13 @@ impl Backlog {
         self.topics.get(topic).map(|topic| topic.floor_cursor(self.end))
     }
 
-    /// Name, [floor](Self::floor) and number of subscribers of every topic, in the order of the names.
+    /// Iterates over the name, [floor](Self::floor) and subscriber count of every topic, sorted by name.
     pub fn topics(&self) -> impl Iterator<Item = (&str, Cursor, usize)> {
         let topics = self.topics.iter();
         topics.map(|(name, topic)| (&**name, topic.floor_cursor(self.end), topic.subscribers.len()))
     }
 
-    /// Each remembered producer with its highest number, in the order of the ids.
+    /// Iterates over the known producers, each with its highest number, sorted by id.
     pub fn producers(&self) -> impl ExactSizeIterator<Item = Origin> {
         self.producers.iter().map(|(&producer, window)| Origin { producer, number: window.last })
     }

@@ -12,13 +12,13 @@ use crate::wire::{WireReader, put_bytes, put_number};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Event<'a> {
-    /// The topic to which it was published.
+    /// The topic to which the event was published.
     pub topic: &'a str,
     /// The published bytes.
     pub payload: &'a [u8],
-    /// The token that acknowledges it, or resumes after it.
+    /// The token with which a subscriber acknowledges the event, or resumes after it.
     pub token: Token,
-    /// The origin of the call that published it, if it is that call's last event.
+    /// The origin of the call that published the event. It is set only on the last event of that call.
     pub origin: Option<Origin>,
 }
 
@@ -44,8 +44,8 @@ impl<'a> Event<'a> {
         })
     }
 
-    /// A token that [acknowledges](super::Backlog::acknowledge) all earlier events of the topic, but not this one. It
-    /// lets a subscriber pass events whose records are unreadable.
+    /// Returns a token that [acknowledges](super::Backlog::acknowledge) all earlier events of the topic, but
+    /// not this one. It lets a subscriber skip events whose records are unreadable.
     pub fn token_before(&self) -> Token {
         self.token.before(event_bytes(self.topic, self.payload))
     }

@@ -2,7 +2,7 @@
 
 use crate::ids::number::ProducerId;
 
-/// Why a call of a [`Backlog`](super::Backlog) changed nothing.
+/// The reason why a [`Backlog`](super::Backlog) rejected a call. The call had no effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
@@ -14,19 +14,19 @@ pub enum Refusal {
         /// The first 64 characters of the name.
         name: String,
     },
-    /// The backlog has reached its limit. Retry after acknowledgements.
+    /// The backlog reached its size limit. Retry after subscribers have acknowledged events.
     #[error("the backlog would have {bytes} bytes, more than its limit of {bytes_max}: {}", advice(topic.as_deref(), subscriber.as_deref()))]
     Full {
-        /// Size of the backlog with the refused events.
+        /// Size that the backlog would reach with the rejected events, in bytes.
         bytes: u64,
-        /// The limit.
+        /// The size limit, in bytes.
         bytes_max: u64,
         /// The topic of the oldest pending event, if there is one.
         topic: Option<String>,
-        /// The slowest subscriber of that topic, if it has one.
+        /// The slowest subscriber of that topic, if there is one.
         subscriber: Option<String>,
     },
-    /// The number of topics, subscriptions or producers has reached its limit.
+    /// The number of topics, subscriptions or producers reached its limit.
     #[error("the outbox has reached its limit of {count_max} {what}: remove one that is no longer used")]
     TooMany {
         /// `"topics"`, `"subscriptions"` or `"producers"`.
@@ -34,7 +34,8 @@ pub enum Refusal {
         /// The limit.
         count_max: usize,
     },
-    /// The number is 0, or lies below the 65,536 newest gaps in its producer's numbers.
+    /// The call's number is 0, or is too old to deduplicate: it lies below the 65,536 newest gaps in the
+    /// producer's numbers.
     #[error(
         "number {number} of producer {producer} is below the remembered window, so its events may or may not have \
          been published: numbers start at 1, and new events need higher ones"
@@ -42,7 +43,7 @@ pub enum Refusal {
     Forgotten {
         /// The producer of the events.
         producer: ProducerId,
-        /// Their number.
+        /// The number of the call.
         number: u64,
     },
     /// The subscription does not exist, or was removed.
@@ -53,13 +54,13 @@ pub enum Refusal {
         /// The subscriber.
         name: String,
     },
-    /// The topic has no event with this token.
+    /// No event of the topic matches the token.
     #[error(
         "the topic has no event with this token: it is from another topic or outbox, or the outbox was restored from \
          a backup and lost events; reconcile the subscriber's state, then subscribe without a token"
     )]
     UnknownToken,
-    /// Events after the token are acknowledged, so they are no longer kept.
+    /// Events after the token are already acknowledged, so they are no longer retained.
     #[error(
         "the token is at event {seq}, but events up to {acknowledged} are acknowledged and no longer kept: reconcile \
          the subscriber's state, then subscribe without a token"
@@ -70,8 +71,8 @@ pub enum Refusal {
         /// Sequence number of the newest acknowledged event.
         acknowledged: u64,
     },
-    /// The number was used for other events. `samestep-outbox` detects this; a [`Backlog`](super::Backlog) compares
-    /// only the numbers.
+    /// The producer already used this number for different events. `samestep-outbox` detects this; a
+    /// [`Backlog`](super::Backlog) compares only the numbers.
     #[error(
         "producer {producer} has used number {number} for other events: give new events a number above its highest \
          one, or retire the producer"
@@ -79,7 +80,7 @@ pub enum Refusal {
     Reused {
         /// The producer of the events.
         producer: ProducerId,
-        /// Their number.
+        /// The number of the call.
         number: u64,
     },
 }
@@ -98,7 +99,7 @@ impl Refusal {
 ///
 /// # Errors
 ///
-/// [`Refusal::Name`], unless `name` has 1 to 255 ASCII letters, digits or characters of `._-:`.
+/// [`Refusal::Name`], unless `name` consists of 1 to 255 ASCII letters, digits or characters of `._-:`.
 pub fn check_name(name: &str) -> Result<(), Refusal> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-:".contains(&byte);
     if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {

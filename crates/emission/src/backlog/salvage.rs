@@ -20,16 +20,18 @@ struct Salvage<'a> {
 }
 
 impl Backlog {
-    /// Like [`Self::replay`] for each of `entries`, among which an empty one replaces each unreadable record.
+    /// Applies each of `entries` like [`Self::replay`], but tolerates lost records. Pass an empty entry in
+    /// place of each unreadable record.
     ///
-    /// The result has every effect of a lost record that a later record shows. A lost event before an intact one stays
-    /// pending, so its subscribers must pass it with [`Event::token_before`]. Other effects are missing: the newest
-    /// event of a topic, an acknowledgement, a removal, or a subscription that has acknowledged nothing since.
+    /// The effect of a lost record is reconstructed if a later record implies it. A lost event that precedes
+    /// an intact one stays pending, so its subscribers must skip it with [`Event::token_before`]. These
+    /// effects cannot be reconstructed: the newest event of a topic, an acknowledgement, a removal, and a
+    /// subscription that has acknowledged nothing since.
     ///
     /// # Errors
     ///
-    /// [`DecodeError`] if an entry is corrupt, is from a later version, or is of another log. The backlog is then
-    /// unusable.
+    /// [`DecodeError`] if an entry is corrupt, is from a later version, or belongs to another log. The
+    /// backlog is then unusable.
     pub fn salvage<'a>(&mut self, entries: impl IntoIterator<Item = &'a [u8]>) -> Result<(), DecodeError> {
         let mut salvage = Salvage { backlog: self, holes: Vec::new(), removed: BTreeMap::new() };
         entries.into_iter().try_for_each(|entry| salvage.replay(entry))

@@ -13,7 +13,7 @@ use crate::window::Window;
 use crate::wire::{WireReader, put_bytes, put_number};
 
 impl Backlog {
-    /// Encodes the state, with a checksum. Equal backlogs give equal bytes. The events are not included.
+    /// Encodes the state, with a checksum. Equal backlogs produce equal bytes. The events are not included.
     pub fn snapshot(&self) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
         out.push(VERSION);

@@ -11,11 +11,12 @@ use crate::change::{DecodeError, decode_hex};
 use crate::outbox::history::History;
 use crate::wire::{WireReader, put_number};
 
-/// Names an event. A subscriber stores it in one atomic step with the event's effects, and resumes after it.
+/// Identifies an event. A subscriber stores the token atomically with the effects of the event, and uses it
+/// to resume after that event.
 ///
-/// It contains a hash of its topic's history. So a log that was restored from a backup recognizes the token of an event
-/// that it has lost. The text form is lower-case hexadecimal of at most 94 characters, which later versions read. A
-/// token is not a secret.
+/// The token contains a hash of its topic's history. So a log that was restored from a backup can detect the
+/// token of an event that was lost. The text form is lower-case hexadecimal of at most 94 characters, and
+/// remains readable in later versions. A token is not a secret.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Token {
     seq: u64,

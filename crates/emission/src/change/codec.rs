@@ -13,9 +13,9 @@ impl<'a> Change<'a> {
     /// A record is `version: u8 = 1 | kind: u8`, then its fields in the order of their declaration:
     ///
     /// - **Numbers** are LEB128 in the shortest form.
-    /// - **Fingerprints** have 8 bytes, little-endian. **Tokens** have 16 bytes.
-    /// - **Names and payloads** are their length as a number, then their bytes.
-    /// - **A target** is its subscription or fingerprint. The kind of the record says which.
+    /// - **Fingerprints** take 8 bytes, little-endian. **Tokens** take 16 bytes.
+    /// - **Names and payloads** are encoded as their length, which is a number, followed by their bytes.
+    /// - **A target** is a subscription id or a fingerprint, depending on the kind of the record.
     /// - **A missing origin** is producer 0 and number 0.
     /// - **An overflow policy** is one byte: 0 for `Suspend`, 1 for `Coalesce`, 2 for `Evict`.
     ///
@@ -23,8 +23,8 @@ impl<'a> Change<'a> {
     ///
     /// # Errors
     ///
-    /// [`EncodeError`] if a name is empty or too long, if a payload is too long, or if an origin has number 0. On an
-    /// error, nothing is appended.
+    /// [`EncodeError`] if a name is empty or too long, if a payload is too long, or if the number of an
+    /// origin is 0. On an error, nothing is appended.
     pub fn encode(&self, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         self.check()?;
         out.push(VERSION);
@@ -83,10 +83,10 @@ impl<'a> Change<'a> {
         Ok(())
     }
 
-    /// Decodes a record from all of `bytes`.
+    /// Decodes one record, which must span all of `bytes`.
     ///
-    /// Equal records have equal bytes: encoding the decoded record gives `bytes` again. This function checks the format
-    /// only. [`Outbox::apply`](crate::Outbox::apply) may still reject the change.
+    /// The encoding is canonical: encoding the decoded record gives `bytes` again. This function checks the
+    /// format only. [`Outbox::apply`](crate::Outbox::apply) may still reject the change.
     ///
     /// # Errors
     ///
@@ -271,7 +271,7 @@ pub enum EncodeError {
         /// Length of the payload or snapshot, in bytes.
         bytes: usize,
     },
-    /// An origin has number 0. Event numbers start at 1.
+    /// The number of an origin is 0. Event numbers start at 1.
     #[error("the event has number 0 in its origin: a producer must number its events from 1")]
     Origin,
 }
@@ -280,7 +280,7 @@ pub enum EncodeError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// The bytes end too early.
+    /// The input is truncated.
     #[error("the encoded data ends too early: bytes are missing at its end")]
     Short,
     /// The format version is unknown.
@@ -292,7 +292,7 @@ pub enum DecodeError {
         /// The format version that the record states.
         found: u8,
     },
-    /// Format version 1 has no record of this kind.
+    /// Format version 1 defines no record of this kind.
     #[error(
         "record kind {found} is unknown: the record is corrupt, or a later version of samestep-emission \
          wrote it"
@@ -312,7 +312,7 @@ pub enum DecodeError {
     /// A number is not in its shortest form, or too large for its field.
     #[error("the encoded data is corrupt: a number is too large for its field, or encoded in too many bytes")]
     Number,
-    /// A field has an invalid value.
+    /// A field contains an invalid value.
     #[error("the encoded data is corrupt: field {name:?} has an invalid value")]
     Field {
         /// Name of the field.

@@ -19,12 +19,12 @@ pub(crate) use codec::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change<'a> {
     /// Starts the next [`Epoch`](crate::Epoch). A new leader proposes it before any other change, through
-    /// [`Relay::start_epoch`](crate::Relay::start_epoch). A log that begins with this record alone is one of version 0.1.0,
-    /// and has [its rules](crate::Outbox::upgrade_record).
+    /// [`Relay::start_epoch`](crate::Relay::start_epoch). If this record is the very first entry of a log,
+    /// the log counts as a log of version 0.1.0, and follows [its rules](crate::Outbox::upgrade_record).
     StartEpoch {
         /// The leader's term. It must be higher than the terms of all earlier epochs.
         term: Term,
-        /// The node that leads.
+        /// The leader's node id.
         node: NodeId,
     },
     /// Sets the limits of the outbox. Events that are already pending stay, even if they exceed the new limits.
@@ -35,9 +35,10 @@ pub enum Change<'a> {
         client: &'a [u8],
         /// The topic to subscribe to.
         fingerprint: Fingerprint,
-        /// The secret that the client must show to unsubscribe or to move the subscription.
+        /// The secret that the client must present to unsubscribe or to move the subscription.
         token: Token,
-        /// The policy if a new event would exceed the maximum number of pending events or bytes in [`Limits`].
+        /// The policy that applies if a new event would exceed the maximum number of pending events or bytes
+        /// in [`Limits`].
         stall: OverflowPolicy,
     },
     /// Ends a subscription and drops its pending events. An operator without the token gets this change from
@@ -52,8 +53,8 @@ pub enum Change<'a> {
     Emit {
         /// The subscription that gets the event, or the topic whose subscriptions get it.
         target: Target,
-        /// Producer and number of the event, for deduplication. With `None`, an event that is proposed twice is emitted
-        /// twice.
+        /// The producer and the number of the event, for deduplication. With `None`, an event that is
+        /// proposed twice is emitted twice.
         origin: Option<Origin>,
         /// The payload of the event: any bytes.
         payload: &'a [u8],
@@ -112,15 +113,15 @@ pub enum Target {
     Topic(Fingerprint),
 }
 
-/// Producer and number of an event. If you propose an event twice, use the same origin both times. Then it is emitted
-/// once.
+/// The idempotency key of an event: its producer and its number. If you propose an event twice with the same
+/// origin, the event is emitted only once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
     /// The producer of the event.
     pub producer: ProducerId,
-    /// The event's number, from 1. Each new event needs a higher number than all earlier events of this producer;
-    /// numbers may be skipped. If an event was rejected, or if the answer was lost, propose the event again under its
-    /// old number.
+    /// The event's number, from 1. Each new event needs a higher number than all earlier events of this
+    /// producer; numbers may be skipped. If an event was rejected, or if the response was lost, propose the
+    /// event again under its old number.
     pub number: u64,
 }
 
@@ -132,10 +133,11 @@ pub enum OverflowPolicy {
     /// again. This is the default.
     #[default]
     Suspend,
-    /// The oldest pending events are removed until the limit is met. The payload of the last removed event becomes the
-    /// subscription's snapshot. Use this policy only if each event holds the full current value.
+    /// The oldest pending events are removed until the limit is met. The payload of the last removed event
+    /// becomes the subscription's snapshot. Use this policy only if each event contains the full current
+    /// value.
     Coalesce,
-    /// All pending events of the subscription are dropped, including the new one. The client's next reconnect is
-    /// answered with [`Answer::Stale`](crate::Answer::Stale).
+    /// All pending events of the subscription are dropped, including the new one. The response to the
+    /// client's next reconnect is [`Answer::Stale`](crate::Answer::Stale).
     Evict,
 }

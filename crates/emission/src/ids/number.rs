@@ -41,7 +41,8 @@ number! {
 }
 
 number! {
-    /// Number of a period in which one leader writes the log: 1, 2, 3 and so on. 0 means "before the first".
+    /// Number of a leadership period, in which one leader writes the log: 1, 2, 3 and so on. 0 means "before
+    /// the first".
     ///
     /// An epoch starts when the leader's [`Change::StartEpoch`](crate::Change::StartEpoch) is applied. So all replicas
     /// count the same epochs.
@@ -65,8 +66,8 @@ number! {
 }
 
 number! {
-    /// A point in time, in ticks since a start of your choice. You also choose the length of a tick. Later calls of a
-    /// [`Relay`](crate::Relay) must not have earlier ticks.
+    /// A point in time, counted in ticks. You choose the origin and the length of a tick. The ticks that you
+    /// pass to a [`Relay`](crate::Relay) must never decrease.
     pub struct Tick;
 }
 

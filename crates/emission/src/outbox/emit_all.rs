@@ -11,11 +11,12 @@ use crate::ids::number::Epoch;
 use crate::outbox::error::{ApplyError, Full, Rejected};
 
 impl Outbox {
-    /// Emits all `events` of log entry `index` in their order, or none of them. Use it if the entry is a command of your
-    /// own state machine, which computes the events on each replica.
+    /// Emits all `events` of log entry `index` atomically, in order. Use this method if the entry is a
+    /// command of your own state machine, which computes the events on each replica.
     ///
-    /// Each event is applied like a [`Change::Emit`](crate::Change::Emit) without an origin. But the total limits must
-    /// have room for all events, even if a subscription would drop its backlog for a single one.
+    /// Each event is applied like a [`Change::Emit`](crate::Change::Emit) without an origin. However, all
+    /// events together must fit within the total limits, even where a subscription's overflow policy would
+    /// drop pending events to make room for a single event.
     ///
     /// # Errors
     ///
@@ -23,7 +24,7 @@ impl Outbox {
     ///
     /// # Panics
     ///
-    /// If the log has the rules of version 0.1.0: see [`Self::is_upgraded`].
+    /// If the log follows the rules of version 0.1.0: see [`Self::is_upgraded`].
     pub fn emit_all(
         &mut self,
         index: Index,

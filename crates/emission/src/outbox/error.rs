@@ -11,10 +11,11 @@ use crate::limits::LimitsError;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Rejected {
-    /// The bytes of the log entry are not a record.
+    /// The bytes of the log entry are not a valid record.
     #[error("the log entry was rejected: its bytes are not an outbox record, or are corrupt")]
     Undecodable(#[from] DecodeError),
-    /// No subscription has this number, or the subscription was removed. The client must subscribe to the topic again.
+    /// No subscription with this id exists, or the subscription was removed. The client must subscribe to the
+    /// topic again.
     #[error("subscription {subscription} does not exist or was removed: subscribe again")]
     UnknownSubscription {
         /// The subscription in the record.
@@ -29,8 +30,8 @@ pub enum Rejected {
         /// The subscription in the record.
         subscription: SubscriptionId,
     },
-    /// The client already has a subscription to this topic. For this reason, the outbox rejects a [`Change::Subscribe`]
-    /// with a different token, and a [`Change::Rebind`] to this client.
+    /// The client is already subscribed to this topic. In that case, the outbox rejects a
+    /// [`Change::Subscribe`] with a different token, and a [`Change::Rebind`] to this client.
     ///
     /// [`Change::Subscribe`]: crate::Change::Subscribe
     /// [`Change::Rebind`]: crate::Change::Rebind
@@ -39,15 +40,15 @@ pub enum Rejected {
         /// The existing subscription.
         by: SubscriptionId,
     },
-    /// A limit is reached. Free capacity as [`Full`] says, then propose the change again.
+    /// A limit is reached. Free capacity as described at [`Full`], then propose the change again.
     #[error("{0}")]
     Full(Full),
     /// The event came before the first epoch. The leader must first propose a
     /// [`Change::StartEpoch`](crate::Change::StartEpoch).
     #[error("the outbox has no epoch yet: the leader must first propose the entries of `Relay::start_epoch`")]
     NoEpoch,
-    /// An epoch cannot start, because its term is not higher than that of the current epoch. Either a later leader has
-    /// started an epoch, or this record was proposed twice.
+    /// An epoch cannot start, because its term is not higher than that of the current epoch. Either a later
+    /// leader started an epoch, or this record was proposed twice.
     #[error(
         "cannot start an epoch with term {term}: the current epoch has term {current}, and the next one \
          needs a higher term"
@@ -70,7 +71,7 @@ pub enum Rejected {
         /// Position of the newest event in the subscription; 0 if there is none.
         emitted: Seq,
     },
-    /// A compaction is too old: the subscription has dropped later events already.
+    /// A compaction is too old: the subscription already dropped later events.
     #[error(
         "the snapshot at event {through} is too old for subscription {subscription}: take a snapshot at \
          event {floor} or later"
@@ -80,7 +81,7 @@ pub enum Rejected {
         subscription: SubscriptionId,
         /// The position in the record.
         through: Seq,
-        /// The lowest position that a snapshot may have.
+        /// The lowest position at which a snapshot is accepted.
         floor: Seq,
     },
     /// A payload or snapshot exceeds [`Limits::payload_bytes_max`](crate::Limits::payload_bytes_max).
@@ -94,8 +95,9 @@ pub enum Rejected {
         /// Maximum length of a payload or snapshot, in bytes.
         bytes_max: u64,
     },
-    /// The number is below the producer's [window](crate::Outbox::not_emitted), so the outbox no longer knows whether
-    /// the event was emitted. Under a new number the event is emitted, possibly for the second time.
+    /// The number is below the producer's [window](crate::Outbox::not_emitted), so the outbox no longer knows
+    /// whether the event was emitted. If you propose the event with a new number, it is emitted, possibly for
+    /// the second time.
     #[error(
         "event {number} of producer {producer} is below the remembered window, so it may or may not have been \
          emitted: if it was not, give it a new number"
@@ -109,12 +111,13 @@ pub enum Rejected {
     /// One of the proposed limits is out of its range.
     #[error("the outbox keeps its previous limits: one of the proposed limits is out of range")]
     Limits(#[from] LimitsError),
-    /// Like [`Self::Forgotten`], in a log without the [upgrade record](crate::Outbox::upgrade_record), whose window has
-    /// only 64 gaps. Upgrade the log, so that later events get the larger window.
+    /// Like [`Self::Forgotten`], in a log without the [upgrade record](crate::Outbox::upgrade_record), whose
+    /// window tracks only 64 gaps. Upgrade the log, so that later events get the larger window.
     ///
-    /// Old snapshots do not record whether a gap was dropped. So a replica that started from one gives this answer to
-    /// some emitted events, too, where others answer [`Applied::Duplicate`](crate::Applied::Duplicate). These events
-    /// are more than 128 below the producer's highest number. Neither answer changes the state.
+    /// Old snapshots do not record whether a gap was dropped. So a replica that started from such a snapshot
+    /// also returns this error for some events that were emitted, while other replicas return
+    /// [`Applied::Duplicate`](crate::Applied::Duplicate). The numbers of these events are more than 128 below
+    /// the producer's highest number. Neither result changes the state.
     #[error(
         "event {number} of producer {producer} may never have been emitted: without the upgrade, the log \
          remembers only 64 gaps; propose `Outbox::upgrade_record()`, and give a lost event a new number"
@@ -127,19 +130,20 @@ pub enum Rejected {
     },
 }
 
-/// The limit that is reached. This enum is exhaustive.
+/// The limit that a change would exceed. This enum is exhaustive.
 ///
 /// Acknowledgements free capacity for pending events and bytes, and so does a [`Change::Evict`].
 ///
 /// [`Change::Evict`]: crate::Change::Evict
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Full {
-    /// The outbox has reached [`Limits::subscriptions_max`](crate::Limits::subscriptions_max). End a subscription.
+    /// The outbox reached [`Limits::subscriptions_max`](crate::Limits::subscriptions_max). Remove a
+    /// subscription.
     #[error(
         "the outbox has reached its limit of subscriptions (subscriptions_max): end one, or raise the limit"
     )]
     Subscriptions,
-    /// The outbox has reached [`Limits::producers_max`](crate::Limits::producers_max). Retire a producer.
+    /// The outbox reached [`Limits::producers_max`](crate::Limits::producers_max). Retire a producer.
     #[error("the outbox has reached its limit of producers (producers_max): retire one, or raise the limit")]
     Producers,
     /// The event would exceed [`Limits::subscription_entries_max`](crate::Limits::subscription_entries_max).
@@ -181,8 +185,8 @@ pub enum ApplyError {
         /// Index of the newest applied entry.
         applied: Index,
     },
-    /// The entry has an unknown version or kind. Replicas with a newer binary may apply it, so this one must stop. It
-    /// refuses all later entries with the same error.
+    /// The entry's version or kind is unknown. Replicas with a newer binary may apply the entry, so this
+    /// replica must stop. It returns the same error for all later entries.
     ///
     /// If the entry is known not to be an outbox record, every replica may [skip](crate::Outbox::skip) it.
     #[error(
@@ -197,7 +201,7 @@ pub enum ApplyError {
     },
 }
 
-/// [`Outbox::try_apply`](crate::Outbox::try_apply) failed.
+/// The error of [`Outbox::try_apply`](crate::Outbox::try_apply).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TryApplyError {

@@ -9,16 +9,17 @@ use super::producer_v1::ProducerV1;
 use crate::ids::number::ProducerId;
 use crate::window::{NumberStatus, Window};
 
-/// A producer that an outbox remembers. [`Outbox::producers`](crate::Outbox::producers) lists them.
+/// The state that an outbox tracks for one producer. [`Outbox::producers`](crate::Outbox::producers) lists
+/// all producers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ProducerInfo {
     /// The id that the producer puts into its [`Origin`](crate::Origin).
     pub id: ProducerId,
-    /// Highest number that was emitted.
+    /// The highest number among the producer's emitted events.
     pub number: u64,
-    /// Index of the log entry of the producer's most recent event. An idle producer has a low one. `None` if it has
-    /// emitted nothing since the [upgrade record](crate::Outbox::upgrade_record).
+    /// Index of the log entry of the producer's most recent event. A low index indicates an idle producer.
+    /// `None` if the producer emitted nothing since the [upgrade record](crate::Outbox::upgrade_record).
     pub commit: Option<Index>,
 }
 

@@ -34,18 +34,18 @@ pub enum ReplayError<E: std::error::Error + 'static> {
     /// The log could not be read.
     #[error("cannot read the next record of the log: the outbox has applied only the records before it")]
     Read(#[source] E),
-    /// The log has an entry that the outbox has applied already, or one of a newer version.
+    /// The log contains an entry that the outbox already applied, or an entry of a newer version.
     #[error(transparent)]
     Apply(#[from] ApplyError),
-    /// Entries that the outbox has not applied are gone from the log. The outbox did not change.
+    /// The log was pruned beyond the last entry that the outbox applied. The outbox did not change.
     #[error(
         "the log is pruned through entry {pruned_through}, but the outbox has applied only up to entry {applied}: \
          restore a snapshot of entry {pruned_through} or later"
     )]
     Pruned {
-        /// Index of the newest entry that the outbox has applied.
+        /// Index of the newest entry that the outbox applied.
         applied: Index,
-        /// Index of the newest entry that is gone.
+        /// Index of the newest pruned entry.
         pruned_through: Index,
     },
 }

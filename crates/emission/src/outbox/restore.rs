@@ -38,7 +38,7 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`RestoreError`] if the bytes are not a snapshot, or if no outbox can have the state that they describe.
+    /// [`RestoreError`] if the bytes are not a snapshot, or if they describe an inconsistent state.
     pub fn restore(bytes: &[u8]) -> Result<Self, RestoreError> {
         let (body, checksum) = bytes.split_last_chunk::<8>().ok_or(DecodeError::Short)?;
         let mut reader = WireReader::new(body);
@@ -264,14 +264,14 @@ fn field(name: &'static str) -> RestoreError {
     RestoreError::Decode(DecodeError::Field { name })
 }
 
-/// The bytes are not a snapshot of an outbox. Copy the snapshot of another replica.
+/// The bytes are not a valid snapshot of an outbox. To recover, copy the snapshot of another replica.
 ///
-/// An older snapshot, or [`Outbox::new`], works only if the log still has every entry after it. [`Outbox::replay`]
-/// checks that.
+/// An older snapshot, or [`Outbox::new`], works only if the log still contains every entry after it.
+/// [`Outbox::replay`] checks that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreError {
-    /// The bytes do not begin like a snapshot.
+    /// The bytes do not begin with a snapshot's magic string.
     #[error("the bytes are not a snapshot of an outbox: pass the bytes that `Outbox::snapshot` returned")]
     Magic,
     /// The checksum does not match.

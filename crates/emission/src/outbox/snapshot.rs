@@ -28,17 +28,19 @@ impl Outbox {
     /// producers | events | subscriptions | checksum
     /// ```
     ///
-    /// - **The version** is 3 after the [upgrade record](Self::upgrade_record). Before it, the version is 2 if a
-    ///   producer has skipped or rejected numbers, and 1 otherwise. It is 4 while a pending event is not the first of its
-    ///   [log entry](Self::emit_all). Version 4 is version 3 with each event's ordinal in its entry, after the index.
+    /// - **The version** is 3 after the [upgrade record](Self::upgrade_record). Before it, the version is 2
+    ///   if a producer's numbers contain gaps from skipped or rejected events, and 1 otherwise. It is 4 while
+    ///   a pending event is not the first of its [log entry](Self::emit_all). Version 4 is version 3 with
+    ///   each event's ordinal in its entry, after the index.
     /// - **Numbers** are LEB128. **A history** is a hash of 8 bytes, little-endian. Only version 3 stores histories:
     ///   here, after the epoch of each event, and after the epoch of each subscription's floor.
     /// - **Producers** are sorted by id, each with its highest emitted number. Versions 2 and 3 add the highest
     ///   forgotten number, and a list of gaps. A gap is its distance from the gap before, and its length - 1. In
     ///   version 2, a byte follows: 0 if its numbers were skipped, 1 if they were rejected. In version 3, the index of
     ///   the producer's most recent event follows the list.
-    /// - **Events** are the pending log entries, sorted by index. An event that is pending in many subscriptions is
-    ///   stored once. In version 3, so is an event that was coalesced into their snapshots.
+    /// - **Events** are the pending log entries, sorted by index. An event that is pending in many
+    ///   subscriptions is stored once. In version 3, an event that was coalesced into the snapshots of
+    ///   subscriptions is also stored once.
     /// - **Subscriptions** are sorted by id. Each refers to its events by their offsets in the list of events.
     /// - **The checksum** is XXH64 (seed 0) of everything before it, little-endian. It detects corruption, not forgery.
     pub fn snapshot(&self) -> Vec<u8> {

@@ -13,7 +13,7 @@ use crate::limits::Limits;
 use crate::outbox::history::History;
 use crate::outbox::shared::{Commit, SharedPayloads};
 
-/// The state of a subscription. This state is equal on every replica that has applied the same entries.
+/// The state of a subscription. Replicas that applied the same entries agree on this state.
 ///
 /// The pending events are those after [`Self::floor`], up to the newest emitted event, without gaps.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -183,7 +183,8 @@ impl Subscription {
         self.fingerprint
     }
 
-    /// The policy if a new event would exceed the maximum number of pending events or bytes in [`Limits`].
+    /// The policy that applies if a new event would exceed the maximum number of pending events or bytes in
+    /// [`Limits`].
     pub fn stall(&self) -> OverflowPolicy {
         self.stall
     }
@@ -200,8 +201,9 @@ impl Subscription {
         self.acked
     }
 
-    /// Position of the newest event that is gone: acknowledged, compacted or dropped. 0 if there is none. All events
-    /// before it are gone, too. Never decreases, and is never below [`Self::acked`].
+    /// Position of the newest event that was removed by an acknowledgement, a compaction or an eviction; 0 if
+    /// there is none. All earlier events are removed too. The floor never decreases, and is never below
+    /// [`Self::acked`].
     #[inline]
     pub fn floor(&self) -> Seq {
         self.floor
@@ -240,7 +242,8 @@ impl Subscription {
         if seq == self.floor { Some(self.floor_epoch) } else { self.event(seq).map(|event| event.epoch) }
     }
 
-    /// Only for samestep-replica, which has tokens of its own: the hash of the log's history at the event at `seq`.
+    /// Returns the hash of the log's history up to the event at `seq`. This method is only for
+    /// samestep-replica, which defines its own tokens.
     #[doc(hidden)]
     #[inline]
     pub fn history_hash(&self, seq: Seq) -> Option<u64> {

@@ -12,18 +12,19 @@ use crate::change::DecodeError;
 use crate::outbox::error::{ApplyError, Rejected};
 
 impl Outbox {
-    /// The bytes of the log entry that switches a log of version 0.1.0 to the current rules. Pass them to
-    /// [`Self::apply_entry`] like any other entry; they are not a [`Change`](crate::Change). Applying the record again has
-    /// no effect. A log that [`Relay::start_epoch`](crate::Relay::start_epoch) has begun does not need it.
+    /// Returns the bytes of the log entry that switches a log of version 0.1.0 to the current rules. Pass
+    /// them to [`Self::apply_entry`] like any other entry; they are not a [`Change`](crate::Change). Applying
+    /// the record again has no effect. A log that began with the entries of
+    /// [`Relay::start_epoch`](crate::Relay::start_epoch) does not need it.
     ///
-    /// Entries before the record apply by the rules of version 0.1.0, so an old log replays to the state that it had. In
-    /// a running cluster, first replace the binary of every replica, and then propose the record. An older binary
-    /// rejects it and continues by the old rules, so its state diverges.
+    /// Entries before the record are applied by the rules of version 0.1.0, so an old log replays to its
+    /// original state. In a running cluster, first replace the binary of every replica, and then propose the
+    /// record. An older binary rejects it and continues by the old rules, so its state diverges.
     ///
     /// | | Before the record | After it |
     /// |---|---|---|
     /// | Gaps in a producer's numbers | 64, then [`Rejected::NeedsUpgrade`] | 65,536, then [`Rejected::Forgotten`] |
-    /// | [Resume tokens](crate::ResumeToken) | refused | available |
+    /// | [Resume tokens](crate::ResumeToken) | rejected | available |
     /// | Record of a newer version | rejected | [`ApplyError::Unsupported`] |
     /// | Shared payload, in [`Self::pending_bytes`] | counts per subscription | counts once |
     /// | Retry of an emitted event that is too long now | rejected | [`Applied::Duplicate`] |
@@ -35,7 +36,7 @@ impl Outbox {
         UPGRADE_RECORD.to_vec()
     }
 
-    /// Whether the outbox has the current rules: from the start of its log, or since the
+    /// Whether the outbox applies the current rules, either from the start of its log, or since the
     /// [upgrade record](Self::upgrade_record).
     #[inline]
     pub fn is_upgraded(&self) -> bool {

@@ -8,7 +8,7 @@ use crate::limits::PAYLOAD_BYTES_LIMIT;
 use crate::wire::{WireReader, put_bytes, put_number};
 
 impl<'a> Delivery<'a> {
-    /// Appends the delivery to `out`. Fields without a type are LEB128.
+    /// Appends the encoded delivery to `out`. In this layout, fields without a type are LEB128.
     ///
     /// ```text
     /// version: u8 = 1 | kind: u8 (0 event, 1 snapshot) | subscription | term | epoch | seq | fingerprint: u64 LE |
@@ -48,7 +48,7 @@ impl<'a> Delivery<'a> {
 }
 
 impl Answer {
-    /// Appends the answer to `out`. Fields without a type are LEB128.
+    /// Appends the encoded response to `out`. In this layout, fields without a type are LEB128.
     ///
     /// ```text
     /// version: u8 = 1 | kind: u8 (0 NotFound, 1 Ok, 2 Stale, 3 Invalid) | next, from kind 1 on |

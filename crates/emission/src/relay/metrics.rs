@@ -6,8 +6,8 @@ use crate::relay::reconnect::Answer;
 
 /// Counters, gauges and histograms of a relay and its outbox. [`Relay::metrics`](crate::Relay::metrics) returns a copy.
 ///
-/// Counters start at 0 when the relay is made and only grow, so the difference of two copies is the activity between
-/// them.
+/// Counters start at 0 when the relay is created, and only increase, so the difference of two copies is the
+/// activity between them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Metrics {
@@ -22,8 +22,8 @@ pub struct Metrics {
     /// Number of subscriptions with [`OverflowPolicy::Suspend`] that have reached 80 % of one of their limits. A gauge.
     /// [`Outbox::nearly_full`] lists them.
     ///
-    /// Alert if it is not 0. Once such a subscription is full, all events for its topic are rejected. So one client
-    /// that never returns stops every producer of the topic.
+    /// Set an alert for values above 0. Once such a subscription is full, all events for its topic are
+    /// rejected. So one client that never reconnects blocks every producer of the topic.
     ///
     /// [`OverflowPolicy::Suspend`]: crate::OverflowPolicy::Suspend
     /// [`Outbox::nearly_full`]: crate::Outbox::nearly_full
@@ -44,28 +44,28 @@ pub struct Metrics {
     pub stale_acks: u64,
     /// Number of acknowledgements of events that were never emitted, or for unknown subscriptions.
     pub refused_acks: u64,
-    /// Number of times that a connected client missed events because of a compaction or an eviction, or lost its
-    /// subscription.
+    /// Number of times that a connected client missed events because of a compaction or an eviction, or that
+    /// a connected client lost its subscription.
     pub overtaken: u64,
-    /// Number of answers to reconnect requests, by kind of answer.
+    /// Number of reconnect requests, by response.
     pub reconnects: Reconnects,
-    /// Ticks from the moment at which the outbox applied an event until its first delivery.
+    /// Latency from the moment the outbox applied an event to the event's first delivery, in ticks.
     pub commit_to_send_ticks: Histogram,
     /// Number of events that are still pending in the subscription after each acknowledgement of a new position.
     pub ack_lag_entries: Histogram,
 }
 
-/// Number of reconnect requests, by kind of answer.
+/// Number of reconnect requests, by response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reconnects {
-    /// Requests answered with [`Answer::Ok`].
+    /// Requests whose response was [`Answer::Ok`].
     pub ok: u64,
-    /// Requests answered with [`Answer::Stale`].
+    /// Requests whose response was [`Answer::Stale`].
     pub stale: u64,
-    /// Requests answered with [`Answer::Invalid`].
+    /// Requests whose response was [`Answer::Invalid`].
     pub invalid: u64,
-    /// Requests answered with [`Answer::NotFound`].
+    /// Requests whose response was [`Answer::NotFound`].
     pub not_found: u64,
 }
 
@@ -80,7 +80,8 @@ impl Reconnects {
     }
 }
 
-/// Counts values by magnitude: bucket 0 counts zeros, and bucket *n* counts values from 2^(n-1) to 2^n - 1.
+/// A histogram with power-of-two buckets: bucket 0 counts zeros, and bucket *n* counts values from 2^(n-1) to
+/// 2^n - 1.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Histogram {
     counts: [u64; BUCKETS],

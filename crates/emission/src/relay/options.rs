@@ -6,23 +6,25 @@ use crate::Output;
 /// Flow control and timeouts of a [`Relay`](crate::Relay).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RelayOptions {
-    /// Maximum number of events and snapshots in flight per subscription. Default: 1024. Range: at least 1. With a
-    /// small window, a client with a long round trip gets fewer events per second. With a large one, a timeout causes
-    /// more duplicates.
+    /// Maximum number of events and snapshots in flight per subscription. Default: 1024. Range: at least 1. A
+    /// small window limits the throughput of a client with a long round-trip time. A large window causes more
+    /// duplicates after a timeout.
     pub window_entries: u64,
-    /// Ticks without progress after which all events in flight are sent again. The time doubles with each retry.
-    /// Default: 100. Range: at least 1. If this time is shorter than a round trip, every event is sent more than once.
-    /// If it is long, a lost delivery delays the client for that time.
+    /// The initial retransmission timeout: the number of ticks without progress after which all events in
+    /// flight are sent again. The timeout doubles with each retry. Default: 100. Range: at least 1. If the
+    /// timeout is shorter than a round trip, every event is sent more than once. If it is long, a lost
+    /// delivery delays the client for that time.
     ///
-    /// If a client advances after a timeout without catching up, it may just be slow. Further timeouts then resend only
-    /// twice as many events as it has acknowledged since the previous one, and at least one.
+    /// If a client makes progress after a timeout but does not catch up, it may just be slow. Each further
+    /// timeout then resends only twice as many events as the client acknowledged since the previous timeout,
+    /// and at least one event.
     pub resend_ticks_min: u64,
-    /// Maximum time before events in flight are sent again, in ticks. Default: 10,000. Range: at least
-    /// `resend_ticks_min`. After many lost deliveries, a connected client waits up to this long for the next one.
+    /// The maximum retransmission timeout, in ticks. Default: 10,000. Range: at least `resend_ticks_min`.
+    /// After many lost deliveries, a connected client waits up to this long for the next one.
     pub resend_ticks_max: u64,
     /// Ticks without an acknowledgement after which a subscription with pending events is reported as
-    /// [`Output::Stalled`], connected or not. Default: `None`, never. Range: at least 1. Without reports, a client that
-    /// never returns can fill its subscription unnoticed.
+    /// [`Output::Stalled`], whether or not its client is connected. Default: `None`, never. Range: at least 1.
+    /// Without reports, a client that never reconnects can fill its subscription unnoticed.
     pub stall_ticks: Option<u64>,
 }
 
@@ -41,16 +43,16 @@ impl RelayOptions {
         self
     }
 
-    /// Sets [`resend_ticks_min`](Self#structfield.resend_ticks_min), the ticks without progress after which events in
-    /// flight are sent again for the first time. Default: 100.
+    /// Sets [`resend_ticks_min`](Self#structfield.resend_ticks_min), the initial retransmission timeout, in
+    /// ticks. Default: 100.
     #[must_use]
     pub const fn resend_ticks_min(mut self, resend_ticks_min: u64) -> Self {
         self.resend_ticks_min = resend_ticks_min;
         self
     }
 
-    /// Sets [`resend_ticks_max`](Self#structfield.resend_ticks_max), the maximum number of ticks before events in
-    /// flight are sent again. Default: 10,000.
+    /// Sets [`resend_ticks_max`](Self#structfield.resend_ticks_max), the maximum retransmission timeout, in
+    /// ticks. Default: 10,000.
     #[must_use]
     pub const fn resend_ticks_max(mut self, resend_ticks_max: u64) -> Self {
         self.resend_ticks_max = resend_ticks_max;

@@ -12,11 +12,11 @@ use crate::{Answer, Change, Relay, RelayOptions};
 pub enum Output<'a> {
     /// Send this delivery to the client, which connected through [`Relay::handle_reconnect`].
     Deliver(Delivery<'a>),
-    /// Ask the client to reconnect: events that it never got are gone. The client's request will be answered with
-    /// [`Answer::Stale`]. Until the client reconnects, the relay sends it nothing.
+    /// Ask the client to reconnect: events that it never received were removed. The response to the client's
+    /// request will be [`Answer::Stale`]. Until the client reconnects, the relay sends it nothing.
     ///
-    /// After a [`Change::Rebind`] or a [`Change::Unsubscribe`], the connected client gets this output, too. Its request
-    /// will be answered with [`Answer::NotFound`].
+    /// After a [`Change::Rebind`] or a [`Change::Unsubscribe`], the connected client gets this output, too.
+    /// The response to its request will be [`Answer::NotFound`].
     Overtaken {
         /// The client's subscription.
         subscription: SubscriptionId,
@@ -50,9 +50,10 @@ pub struct Delivery<'a> {
     /// Term of the leader that sends this delivery. Clients ignore deliveries from a lower term than the highest they
     /// have seen.
     pub term: Term,
-    /// Epoch in which the event was emitted. A snapshot has the epoch of the last event that it includes.
+    /// Epoch in which the event was emitted. A snapshot carries the epoch of the last event that it includes.
     pub epoch: Epoch,
-    /// Position of the event in the subscription. A snapshot has the position of the last event that it includes.
+    /// Position of the event in the subscription. A snapshot carries the position of the last event that it
+    /// includes.
     pub seq: Seq,
     /// Whether this delivery is an event, or a snapshot of all events up to `seq`.
     pub kind: DeliveryKind,

@@ -12,8 +12,8 @@ use prometheus_client::registry::Registry;
 use crate::relay::metrics::{Histogram, Metrics, bucket_max};
 
 impl Metrics {
-    /// The metrics in the OpenMetrics text format, with the prefix `samestep_emission`. Needs the feature `prometheus`.
-    /// Gauges above `i64::MAX` are written as `i64::MAX`.
+    /// Renders the metrics in the OpenMetrics text format, with the prefix `samestep_emission`. Needs the
+    /// feature `prometheus`. Gauges above `i64::MAX` are written as `i64::MAX`.
     ///
     /// # Panics
     ///

@@ -35,7 +35,7 @@ pub struct Reconnect {
     pub position: Position,
 }
 
-/// The answer to a [`Reconnect`] request. This enum is exhaustive.
+/// The response to a [`Reconnect`] request. This enum is exhaustive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// All events after the client's position are available. Events that the client has processed are sent again only
@@ -44,22 +44,24 @@ pub enum Answer {
         /// Position of the first event that will be sent.
         next: Seq,
     },
-    /// Some events after the client's position are gone, so the client cannot simply continue.
+    /// Some events after the client's position were removed, so the client cannot continue from that
+    /// position.
     Stale {
         /// Position of the first delivery.
         next: Seq,
         /// The kind of the first delivery.
         restart: Restart,
     },
-    /// The client has processed an event that this log never emitted: one beyond the end of the log, or a different
-    /// event at the same position. The client must undo the effects of that event before it continues.
+    /// The client processed an event that this log never emitted: one beyond the end of the log, or a
+    /// different event at the same position. The client must undo the effects of that event before it
+    /// continues.
     Invalid {
         /// Position of the first delivery.
         next: Seq,
         /// The kind of the first delivery.
         restart: Restart,
     },
-    /// The client has no subscription with the requested number. It must subscribe to the topic again.
+    /// The client owns no subscription with the requested id. It must subscribe to the topic again.
     NotFound,
 }
 
@@ -68,26 +70,27 @@ pub enum Answer {
 pub enum Restart {
     /// A snapshot. It includes all events up to its position.
     Snapshot,
-    /// The very first event of the subscription. No event is gone.
+    /// The very first event of the subscription. No event was removed.
     Beginning,
-    /// The first event that is still available. The earlier events are gone, and a snapshot of them is wanted, but
-    /// there is none. A process that knows their combined effect should propose it as a
-    /// [`Change::Compact`](crate::Change::Compact). The client then gets the snapshot when it reconnects. Without a
-    /// snapshot, the client must accept the loss.
+    /// The first event that is still available. The earlier events were removed, and no snapshot covers them
+    /// yet. A process that knows their combined effect should propose it as a
+    /// [`Change::Compact`](crate::Change::Compact). The client then gets the snapshot when it reconnects.
+    /// Without a snapshot, the client must accept the loss.
     Wanted {
-        /// Epoch of the last event that is gone.
+        /// Epoch of the last removed event.
         epoch: Epoch,
     },
 }
 
 impl Outbox {
-    /// Decides from which position a client continues. Does not change the outbox. Only the leader's answer is up to
-    /// date, so servers call [`Relay::handle_reconnect`](crate::Relay::handle_reconnect).
+    /// Decides from which position a client continues. Does not change the outbox. Only the leader's result
+    /// is up to date, so servers call [`Relay::handle_reconnect`](crate::Relay::handle_reconnect).
     ///
-    /// Let `r` be the client's position, `F` the [floor](Subscription::floor) of its subscription, `M` the newest
-    /// emitted event and `E` the current epoch. The first row whose condition is true has the answer:
+    /// Let `r` be the client's position, `F` the [floor](Subscription::floor) of its subscription, `M` the
+    /// newest emitted event and `E` the current epoch. The first row whose condition is true determines the
+    /// response:
     ///
-    /// | | condition | answer | next event |
+    /// | | condition | response | next event |
     /// |---|---|---|---|
     /// | 1 | no such subscription, or another client's | `NotFound` | |
     /// | 2 | `r.epoch > E` | `Invalid` | restart |

@@ -11,25 +11,28 @@ use crate::relay::token::ResumeToken;
 
 /// Whether the caller of [`Relay::handle_resume`] knows that no later leader exists. This enum is exhaustive.
 ///
-/// A token with a higher term than the relay's has two possible causes: the relay is deposed, or its log was restored
-/// from a backup. The log alone cannot always distinguish them.
+/// If a token's term is higher than the relay's, either the relay was deposed or its log was restored from a
+/// backup. The log alone cannot always distinguish these cases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leadership {
     /// A later leader may exist. Use it in a cluster.
     Assumed,
-    /// No later leader exists: this is the only node, or a quorum has confirmed it since the request arrived.
+    /// No later leader exists: this is the only node, or a quorum confirmed its leadership after the request
+    /// arrived.
     Confirmed,
 }
 
-/// The reason why [`Relay::handle_resume`] gave no answer. The client is not connected, and its token stays valid.
+/// The reason why [`Relay::handle_resume`] returned no response. The client is not connected, and its token
+/// stays valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ResumeError {
-    /// This node does not lead. Ask the leader.
+    /// This node is not the leader. Send the request to the leader.
     #[error(transparent)]
     NotLeading(#[from] NotLeading),
-    /// The client has seen a later leader. Ask that one. If a quorum confirms this node, for example through Raft's
-    /// read index, its log was restored from a backup: call again with [`Leadership::Confirmed`].
+    /// The client's token comes from a later leader. Send the request to that leader. If a quorum confirms
+    /// this node, for example through Raft's read index, its log was restored from a backup: call again with
+    /// [`Leadership::Confirmed`].
     #[error(
         "the client has seen term {seen}, but this node has term {own}: it is deposed, or was restored from a \
          backup; ask the leader, or confirm that this node leads"
@@ -40,22 +43,22 @@ pub enum ResumeError {
         /// The term in the client's token.
         seen: Term,
     },
-    /// The log has no upgrade record, so the outbox keeps no history.
+    /// The log contains no upgrade record, so the outbox tracks no history hash.
     #[error("resume tokens need the upgrade of the log: propose `Outbox::upgrade_record()` first")]
     NeedsUpgrade,
 }
 
 impl Relay {
-    /// Answers `client`, which connects with the token that it has stored. Send the answer and the returned token to
-    /// the client, for [`Receiver::handle_resumed`](crate::Receiver::handle_resumed).
+    /// Handles the request of `client`, which connects with its stored token. Send the response and the
+    /// returned token to the client, for [`Receiver::handle_resumed`](crate::Receiver::handle_resumed).
     ///
-    /// The answer follows the table of [`Outbox::reconnect`], with two more checks. It is [`Answer::NotFound`] if the
-    /// subscription has another topic than the token. It is [`Answer::Invalid`] if the log had another history at the
-    /// token's position.
+    /// The response follows the table of [`Outbox::reconnect`], with two more checks. It is
+    /// [`Answer::NotFound`] if the subscription's topic differs from the token's. It is [`Answer::Invalid`]
+    /// if the log's history at the token's position differs from the token's.
     ///
-    /// Unless the answer is `NotFound`, the client is [connected](Self::connection). [`Self::poll`] then returns its
-    /// events as [`Output::DeliverWithToken`](crate::Output::DeliverWithToken). Close the subscription's previous
-    /// connection.
+    /// Unless the response is `NotFound`, the client is [connected](Self::connection). [`Self::poll`] then
+    /// returns its events as [`Output::DeliverWithToken`](crate::Output::DeliverWithToken). Close the
+    /// subscription's previous connection.
     ///
     /// ```
     /// # use samestep_emission::*;
@@ -73,7 +76,7 @@ impl Relay {
     ///
     /// # Errors
     ///
-    /// [`ResumeError`] if this node's answer could be outdated, or if the log has no upgrade record.
+    /// [`ResumeError`] if this node's response could be stale, or if the log contains no upgrade record.
     pub fn handle_resume(
         &mut self,
         outbox: &Outbox,

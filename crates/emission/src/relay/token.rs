@@ -15,14 +15,15 @@ use crate::wire::{WireReader, put_number};
 /// Everything that a client stores to resume after an event: its subscription and position, the leader's term, and a
 /// hash of the log's history up to that event.
 ///
-/// Each [delivery](crate::Output::DeliverWithToken) comes with a token. Store it in one atomic step with the effects of
-/// the event, as [bytes](Self::to_bytes) or as text. The text is lower-case hexadecimal, so it fits into a URL or an
-/// HTTP header. A token is not a secret, and does not authenticate the client.
+/// Each [delivery](crate::Output::DeliverWithToken) comes with a token. Store it atomically with the effects
+/// of the event, as [bytes](Self::to_bytes) or as text. The text is lower-case hexadecimal, so it fits into a
+/// URL or an HTTP header. A token is not a secret, and does not authenticate the client.
 ///
-/// A log that was restored from a backup repeats ids, terms and positions, but has another history. So
-/// [`Relay::handle_resume`](crate::Relay::handle_resume) detects that the client has processed events that are gone.
-/// The hash covers the index, target, origin and payload of each event, and the index, term and node of each epoch. A
-/// restored log that repeats all of these exactly counts as the same log.
+/// A log that was restored from a backup reuses ids, terms and positions, but its history differs. So
+/// [`Relay::handle_resume`](crate::Relay::handle_resume) detects that the client processed events that the
+/// log no longer contains. The hash covers the index, target, origin and payload of each event, and the
+/// index, term and node of each epoch. A restored log that repeats all of these exactly counts as the same
+/// log.
 ///
 /// ```
 /// use samestep_emission::{Fingerprint, Position, ResumeToken, SubscriptionId};
@@ -41,13 +42,15 @@ pub struct ResumeToken {
 }
 
 impl ResumeToken {
-    /// The first token of a client. `position` is [`Position::START`], or the position that the client stored before it
-    /// used tokens. This token names no term and no history, so only its position is checked.
+    /// Creates the first token of a client. `position` is [`Position::START`], or the position that the
+    /// client stored before it used tokens. This token contains no term and no history, so only its position
+    /// is checked.
     pub fn new(subscription: SubscriptionId, fingerprint: Fingerprint, position: Position) -> Self {
         Self { subscription, fingerprint, term: Term::default(), position, history: History::UNKNOWN }
     }
 
-    /// Only for samestep-replica, which has tokens of its own: the hash of the log's history, or 0 if it is unknown.
+    /// Returns the hash of the log's history, or 0 if it is unknown. This method is only for
+    /// samestep-replica, which defines its own tokens.
     #[doc(hidden)]
     pub fn history_hash(self) -> u64 {
         self.history.0
@@ -68,7 +71,7 @@ impl ResumeToken {
         self.position
     }
 
-    /// Encodes the token in at most 65 bytes. Later versions of this crate read them.
+    /// Encodes the token in at most 65 bytes. Later versions of this crate can read this encoding.
     ///
     /// ```text
     /// version: u8 = 1 | subscription | term | epoch | seq | fingerprint: u64 | history: u64 | checksum: u64

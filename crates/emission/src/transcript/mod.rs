@@ -39,11 +39,12 @@ pub type Field<'a> = (&'a [u8], &'a [u8]);
 /// Format of the lines. This enum is exhaustive. docs/transcript-format.md specifies both formats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LineVersion {
-    /// `fingerprint|position|event|key=value|..` with unescaped bytes: byte for byte the format of the database
-    /// SevenDB. Two different emissions may have the same line, and a value may contain a line break.
+    /// `fingerprint|position|event|key=value|..` with unescaped bytes: byte for byte the format of the
+    /// database SevenDB. Two different emissions may produce the same line, and a value may contain a line
+    /// break.
     V1,
-    /// `v2|fingerprint|subscription|epoch|position|event|key=value|..`, escaped. Different emissions have different
-    /// lines, and every line is printable ASCII. This is the default.
+    /// `v2|fingerprint|subscription|epoch|position|event|key=value|..`, escaped. Different emissions produce
+    /// different lines, and every line is printable ASCII. This is the default.
     #[default]
     V2,
 }
@@ -61,8 +62,8 @@ pub enum Numbering {
 
 /// Writes emissions as lines, and hashes these lines.
 ///
-/// Lines are borrowed from one buffer, so no line allocates memory. The buffer has some KiB, or up to eight times the
-/// length of the longest line, because each byte of a line may need an escape.
+/// Lines are borrowed from one buffer, so no line allocates memory. The buffer takes a few KiB, or up to
+/// eight times the length of the longest line, because each byte of a line may need an escape.
 ///
 /// ```
 /// use samestep_emission::{Emission, Epoch, Fingerprint, LineVersion, Numbering, Seq};
@@ -128,8 +129,8 @@ impl TranscriptWriter {
         Ok(Some(self.end()))
     }
 
-    /// Appends the line of `delivery`, and returns it like [`Self::line`]. The event's name in the line is `DATA`. In
-    /// v2 lines, a snapshot has the name `SNAPSHOT`. The payload is in the field `delta`.
+    /// Appends the line of `delivery`, and returns it like [`Self::line`]. The event's name in the line is
+    /// `DATA`. In v2 lines, a snapshot is named `SNAPSHOT`. The payload is in the field `delta`.
     pub fn delivery(&mut self, delivery: &Delivery<'_>) -> Option<&[u8]> {
         let number = self.number(delivery.seq)?;
         let Delivery { fingerprint, subscription, epoch, payload, .. } = *delivery;
