@@ -10,7 +10,7 @@ use samestep_emission::backlog::Refusal;
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The call changed nothing, and the outbox is usable.
+    /// The call was rejected and had no effect. The outbox remains usable.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// An argument or option is out of range. Nothing changed.
@@ -25,7 +25,7 @@ pub enum Error {
         /// The highest valid value.
         max: u64,
     },
-    /// The disk is full. The call changed nothing, and can be repeated.
+    /// The disk is full. The call had no effect, and can be retried.
     #[error(
         "the outbox's disk is full: free some space and repeat the call; `backlog_bytes_max` may be too high"
     )]
@@ -34,10 +34,10 @@ pub enum Error {
     /// outbox must be opened again.
     #[error("the outbox's log failed")]
     Log(#[source] samestep_wal::Error),
-    /// Another call of the operating system failed.
+    /// A system call outside the log failed.
     #[error("the outbox cannot {action}")]
     Io {
-        /// The failed step.
+        /// The operation that failed.
         action: String,
         /// The operating system's error.
         source: Arc<io::Error>,
@@ -50,17 +50,17 @@ pub enum Error {
         /// The cause, and the next step.
         problem: String,
     },
-    /// A newer call of `subscribe` has taken over the subscription.
+    /// A newer call of `subscribe` took over the subscription.
     #[error("another consumer has subscribed under the same name: give each consumer a name of its own")]
     Replaced,
-    /// This node has no contact with a majority of its cluster. A change may or may not have happened. Repeat the call,
-    /// here or on another node; an [`Origin`](crate::Origin) makes that safe for a publish.
+    /// This node cannot reach a quorum of its cluster. The outcome of a change is unknown. Retry the call, on
+    /// this node or on another one. An [`Origin`](crate::Origin) makes the retry of a publish idempotent.
     #[error(
         "the node cannot reach a majority of its cluster: repeat the call; a change may have taken effect"
     )]
     Unavailable,
-    /// A change of the members or a skip was refused, because it needs nodes that do not answer, or that belong to
-    /// another cluster. Nothing changed.
+    /// A membership change or a skip was rejected, because it depends on nodes that do not respond or that
+    /// belong to another cluster. Nothing changed.
     #[error(
         "the call needs the nodes {nodes:?}, which do not answer for this cluster: start them, or correct the members"
     )]
@@ -68,14 +68,14 @@ pub enum Error {
         /// The ids of those nodes.
         nodes: Vec<u64>,
     },
-    /// This node of a cluster has stopped. The outcome of the call is unknown.
+    /// This cluster node stopped after a failure. The outcome of the call is unknown.
     #[error(
         "the node has stopped{}: {}",
         if cause.contains(REPLACE) { "" } else { ", and must be opened again" },
         cause.escape_debug()
     )]
     Stopped {
-        /// The failure that stopped it.
+        /// The failure that stopped the node.
         cause: String,
     },
     /// The outbox is closed.

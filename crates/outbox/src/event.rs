@@ -10,7 +10,8 @@ use samestep_emission::backlog::Token;
 pub struct Event {
     /// The published bytes.
     pub payload: Bytes,
-    /// Store it in one atomic step with the event's effects, and pass it to [`Topic::resume`](crate::Topic::resume).
+    /// The event's resume token. Store it atomically with the event's effects, and pass it to
+    /// [`Topic::resume`](crate::Topic::resume).
     pub token: Token,
     /// Its address identifies the subscription that delivered the event.
     pub(crate) topic: Arc<str>,

@@ -13,23 +13,25 @@ use samestep_emission::backlog::Backlog;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Metrics {
-    /// Size of the log from the oldest unacknowledged event on.
+    /// Size of the log from the oldest unacknowledged event to the end, in bytes.
     pub backlog_bytes: u64,
-    /// The size at which publishing is refused.
+    /// The backlog size at which publishing is rejected, in bytes.
     pub backlog_bytes_max: u64,
     pub(crate) free_space: FreeSpace,
     /// The id of the cluster's leader. `None` for an embedded outbox, and during an election.
     pub leader: Option<u64>,
-    /// Whether a node has heard from its leader within 3 seconds, and has applied the changes that were confirmed before
-    /// them. The leader must have heard from a majority, and must answer this node's calls. True for an embedded outbox.
+    /// Whether the node is in contact with a quorum and up to date. A follower must have heard from its
+    /// leader within the last 3 seconds, must have applied the changes that were confirmed before that
+    /// period, and must be able to reach the leader. The leader must have heard from a quorum. Always true
+    /// for an embedded outbox.
     pub has_quorum: bool,
-    /// On the leader, the other nodes in the order of their ids. Otherwise empty.
+    /// On the leader, the state of the other nodes, sorted by id. Empty on any other node.
     pub followers: Vec<FollowerMetrics>,
-    /// The nodes of the cluster in the order of their ids. Empty for an embedded outbox.
+    /// The nodes of the cluster, sorted by id. Empty for an embedded outbox.
     pub members: Vec<MemberMetrics>,
     /// All topics, ordered by name.
     pub topics: Vec<TopicMetrics>,
-    /// Whether a record of the backlog was found corrupt, and is not repaired.
+    /// Whether a record of the backlog is known to be corrupt, and is not yet repaired.
     pub is_corrupt: bool,
     /// All subscriptions, ordered by topic and name.
     pub subscribers: Vec<SubscriberMetrics>,
@@ -43,7 +45,8 @@ pub struct TopicMetrics {
     pub name: String,
     /// Sequence number of the newest event.
     pub published: u64,
-    /// Number of events that a subscriber has not acknowledged. A topic without subscribers keeps all.
+    /// Number of events that at least one subscriber has not acknowledged. A topic without subscribers
+    /// retains all its events.
     pub kept: u64,
     /// Number of subscriptions.
     pub subscriber_count: usize,
@@ -71,9 +74,9 @@ pub struct SubscriberMetrics {
 pub struct MemberMetrics {
     /// The node's id.
     pub id: u64,
-    /// The `host:port` at which its peers reach it.
+    /// The `host:port` at which peers reach the node.
     pub address: String,
-    /// False while a new node copies the backlog.
+    /// Whether the node is a voter. False while a new node is still a learner that copies the backlog.
     pub is_voter: bool,
 }
 
@@ -83,9 +86,9 @@ pub struct MemberMetrics {
 pub struct FollowerMetrics {
     /// The node's id.
     pub id: u64,
-    /// Number of the leader's Raft entries that it has not acknowledged.
+    /// Number of the leader's Raft entries that the follower has not acknowledged.
     pub lag: u64,
-    /// Whether it has acknowledged a message within 3 seconds.
+    /// Whether the follower acknowledged a message within the last 3 seconds.
     pub is_connected: bool,
 }
 
@@ -120,8 +123,8 @@ impl TopicMetrics {
 }
 
 impl Metrics {
-    /// The metrics in the text format that Prometheus scrapes, with the free space of the disk. All are gauges, whose
-    /// names begin with `outbox_`.
+    /// Renders the metrics, and the free disk space, in the Prometheus text format. All metrics are gauges,
+    /// and their names begin with `outbox_`.
     pub fn to_prometheus(&self) -> String {
         self.clone().into_prometheus(Vec::new())
     }

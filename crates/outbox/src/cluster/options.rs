@@ -13,23 +13,24 @@ use super::protocol::types::NAMING_NODE;
 use super::{MEMBERS_MAX, Members};
 use crate::error::Error;
 
-/// The settings of one node of a replicated outbox, with the feature `openraft`.
+/// The settings of one node of a replicated outbox. Requires the feature `openraft`.
 ///
-/// Every node serves all calls, and passes changes to the leader. A change is confirmed once a majority has synced it.
-/// Without a majority, calls fail with [`Error::Unavailable`](crate::Error::Unavailable) after 10 seconds, and
-/// subscriptions after 3. A new leader takes over in about 2 seconds. The round trip between nodes must stay below
-/// 250 ms, and a link must carry at least 64 KiB per second.
+/// Every node accepts all calls, and forwards changes to the leader. A change is confirmed once a quorum has
+/// synced it. Without a quorum, calls fail with [`Error::Unavailable`](crate::Error::Unavailable) after 10
+/// seconds, and subscriptions fail after 3 seconds. Failover to a new leader takes about 2 seconds. The
+/// round-trip time between nodes must stay below 250 ms, and a link must carry at least 64 KiB per second.
 ///
-/// Peers authenticate each message with the secret (HMAC-SHA-256). The feature `rustls` adds `Cluster::tls`, which
-/// also encrypts it.
+/// Peers authenticate each message with the secret (HMAC-SHA-256). The feature `rustls` adds `Cluster::tls`,
+/// which also encrypts the messages.
 ///
-/// Each cluster has a random identity, and a node with data talks to no other cluster. Only the process that answers at
-/// a member's address can act as that member, so each node must be able to connect to all others.
+/// Each cluster is identified by a random id, and a node that holds data rejects nodes of any other cluster.
+/// Only the process that listens at a member's address can act as that member. Peers verify this by
+/// connecting back, so each node must be able to connect to all others.
 ///
 /// If a node's directory is lost or corrupt, replace the node under a new id with
-/// [`Outbox::set_members`](crate::Outbox::set_members). Its peers refuse a node that was emptied. A node whose directory
-/// was copied waits until all other voters have answered it. `docs/outbox-operations.md` in the repository has the
-/// rules.
+/// [`Outbox::set_members`](crate::Outbox::set_members). Peers reject a node whose directory was emptied. A
+/// node whose directory was copied waits until all other voters have responded to it.
+/// `docs/outbox-operations.md` in the repository specifies these rules.
 ///
 /// ```no_run
 /// use samestep_outbox::{Cluster, Options, Outbox};
@@ -53,8 +54,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// The node `id`, which listens for peers on `port` of 127.0.0.1. All nodes need the same `secret` of 16 to 4,096
-    /// random bytes. The id `0x6964656e74697479` is reserved.
+    /// Creates the settings of node `id`, which listens for peers on `port` of 127.0.0.1. All nodes need the
+    /// same `secret` of 16 to 4,096 random bytes. The id `0x6964656e74697479` is reserved.
     pub fn new(id: u64, port: u16, secret: impl AsRef<[u8]>) -> Self {
         let address = (Ipv4Addr::LOCALHOST, port).into();
         Self {
@@ -72,20 +73,21 @@ impl Cluster {
         self
     }
 
-    /// Sets the first members of a new cluster, as pairs of id and `host:port`. Founders with different lists refuse
-    /// each other. A node that has been started before, or that is not in the list, ignores it.
+    /// Sets the initial members, which bootstrap a new cluster, as pairs of id and `host:port`. Founders with
+    /// different lists reject each other. A node ignores the list if it was started before, or if it is not
+    /// in the list.
     ///
-    /// The cluster starts once all founders have answered. Otherwise, founders that are emptied or start late could form
-    /// a second cluster while the node with the events is down.
+    /// The cluster starts only after all founders have responded. Otherwise, founders that were emptied or
+    /// that start late could form a second cluster while the node that holds the events is down.
     pub fn founders(self, founders: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
         Self { founders: founders.into_iter().map(|(id, address)| (id, address.into())).collect(), ..self }
     }
 
-    /// Encrypts the connections between nodes, with the feature `rustls`. Default: plain TCP. Set it on all nodes or on
-    /// none: others cannot connect.
+    /// Encrypts the connections between nodes with TLS. Requires the feature `rustls`. Default: plain TCP.
+    /// Enable TLS on all nodes or on none, because a node with TLS and a node without it cannot connect.
     ///
-    /// `client` is for connections to peers, and `server` for those from them. A node's certificate must name the host
-    /// of its address. Peers still need the secret.
+    /// `client` configures outgoing connections to peers, and `server` configures incoming ones. A node's
+    /// certificate must match the host in its address. Peers still need the secret.
     #[cfg(feature = "rustls")]
     pub fn tls(self, client: Arc<ClientConfig>, server: Arc<ServerConfig>) -> Self {
         Self { transport: Transport { tls: Some((client.into(), server.into())) }, ..self }

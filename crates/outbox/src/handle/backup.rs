@@ -24,17 +24,19 @@ pub(crate) struct BackupStream {
 }
 
 impl Outbox {
-    /// Writes a backup to `file`, while the outbox keeps serving. [`Self::restore`] reads it.
+    /// Writes an online backup to `file`: the outbox keeps serving calls. [`Self::restore`] reads the backup.
     ///
-    /// The backup has the state of one moment, with every change that was confirmed before the call. Any node of a
-    /// cluster can write it. It is verified and durable on return, and only then replaces an earlier backup.
+    /// The backup is a consistent point-in-time copy, which includes every change that was confirmed before
+    /// the call. Any node of a cluster can write it. The backup is verified and synced before it replaces an
+    /// existing file, and is durable on return.
     ///
     /// # Errors
     ///
-    /// [`Error::Unusable`] if a pending event is corrupt, or if `file` is no backup, is one of another outbox, has
-    /// changes that this outbox lacks, or cannot be compared. A restored outbox counts as another, unless both backups
-    /// have an event in common.
-    /// [`Error::Unavailable`] without a majority: then restore from the directory of a stopped node.
+    /// [`Error::Unusable`] if a pending event is corrupt, or if an existing `file` must not be replaced. That
+    /// is the case if the file is not a backup, belongs to another outbox, contains changes that this outbox
+    /// lacks, or cannot be compared. A restored outbox counts as another outbox, unless the two backups share
+    /// an event. [`Error::Unavailable`] without a quorum. In that case, restore from the directory of a
+    /// stopped node.
     pub async fn backup(&self, file: impl Into<PathBuf>) -> Result<(), Error> {
         self.check_owner()?;
         let (path, runtime) = (file.into(), &self.0.runtime);

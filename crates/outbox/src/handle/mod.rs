@@ -29,13 +29,15 @@ pub(crate) mod topic;
 use subscription::Subscription;
 use topic::Topic;
 
-/// A handle to an open outbox. Clones are handles to the same one, and any task may use them.
+/// A handle to an open outbox. Clones refer to the same outbox, and any task may use them.
 ///
-/// Each change is durable on return, and concurrent calls share syncs. If a future is dropped, its change happens
-/// wholly or not at all. Calls wait while 16 MiB of earlier ones are in flight.
+/// Each change is durable on return, and concurrent calls share syncs (group commit). If a future is dropped,
+/// its change is applied completely or not at all. For backpressure, a call waits while 16 MiB of earlier
+/// calls are in flight.
 ///
-/// Dropping the last handle and subscription loses nothing, but the next `open` recovers as after a crash. A node of a
-/// cluster releases its directory a little later, so [close](Self::close) it to open it again.
+/// Dropping the last handle and subscription loses nothing, but the next `open` runs crash recovery. A
+/// dropped cluster node releases its directory only after a short delay, so [close](Self::close) the node if
+/// you want to reopen it.
 ///
 /// ```
 /// # #[tokio::main]
@@ -125,7 +127,8 @@ impl Outbox {
         })))
     }
 
-    /// Publishes one event. A topic's name has 1 to 255 ASCII letters, digits or characters of `._-:`.
+    /// Publishes one event. A topic's name consists of 1 to 255 ASCII letters, digits or characters of
+    /// `._-:`.
     ///
     /// # Errors
     ///
@@ -136,11 +139,13 @@ impl Outbox {
 
     /// Publishes 1 to 4,096 pairs of topic and payload atomically.
     ///
-    /// `origin` makes the call idempotent: each producer numbers its calls from 1, and repeats a call under its number
-    /// until it succeeds. Numbers may be skipped, and 65,536 calls of a producer may be in flight.
+    /// `origin` makes the call idempotent: each producer numbers its calls from 1, and retries a call with
+    /// the same number until it succeeds. Numbers may be skipped, and up to 65,536 calls per producer may be
+    /// in flight.
     ///
-    /// To detect a reused number, the outbox keeps the digests of 262,144 calls. Beyond that, the busiest producer
-    /// loses its older ones, except for the first 16. A used number without a digest counts as a duplicate.
+    /// To detect a reused number, the outbox keeps the digests of up to 262,144 calls. Beyond that limit, it
+    /// evicts the older digests of the producer with the most digests, except for that producer's first 16.
+    /// If a used number's digest was evicted, a call with that number counts as a duplicate.
     ///
     /// # Errors
     ///
@@ -165,33 +170,35 @@ impl Outbox {
         self.submit(Command::Publish { events, origin }).await
     }
 
-    /// The topic `name`, to subscribe to it or to inspect it. This call changes nothing.
+    /// Returns a handle to the topic `name`, to subscribe to the topic or to inspect it. This call changes
+    /// nothing.
     pub fn topic<'a>(&'a self, name: &'a str) -> Topic<'a> {
         Topic { outbox: self, name }
     }
 
-    /// [`Topic::subscribe`] with both names as arguments. Prefer that form: with swapped names, this one gets no events.
+    /// Like [`Topic::subscribe`], with the subscriber and the topic as arguments. Prefer that method: if you
+    /// swap the two names here, the subscription receives no events.
     pub async fn subscribe(&self, name: &str, topic: &str) -> Result<Subscription, Error> {
         self.topic(topic).subscribe(name).await
     }
 
-    /// [`Topic::resume`] with both names as arguments.
+    /// Like [`Topic::resume`], with the subscriber and the topic as arguments.
     pub async fn resume(&self, name: &str, topic: &str, token: Option<Token>) -> Result<Subscription, Error> {
         self.topic(topic).resume(name, token).await
     }
 
-    /// [`Topic::ack`] with both names as arguments.
+    /// Like [`Topic::ack`], with the subscriber and the topic as arguments.
     pub async fn ack(&self, name: &str, topic: &str, token: Token) -> Result<(), Error> {
         self.topic(topic).ack(name, token).await
     }
 
-    /// [`Topic::unsubscribe`] with both names as arguments.
+    /// Like [`Topic::unsubscribe`], with the subscriber and the topic as arguments.
     pub async fn unsubscribe(&self, name: &str, topic: &str) -> Result<(), Error> {
         self.topic(topic).unsubscribe(name).await
     }
 
-    /// Each remembered producer with its highest number, in the order of the ids. A producer that has lost its counter
-    /// continues above that number.
+    /// Returns each known producer with its highest number, sorted by id. A producer that lost its counter
+    /// can continue above that number.
     ///
     /// # Errors
     ///
@@ -201,7 +208,8 @@ impl Outbox {
         self.store().call(|store| Ok(store.backlog()?.producers().collect())).await
     }
 
-    /// Forgets the numbers of a producer that will repeat no call. The outbox remembers at most 4,096 producers.
+    /// Removes the deduplication state of a producer that will never retry a call. The outbox tracks at most
+    /// 4,096 producers.
     ///
     /// # Errors
     ///
@@ -210,11 +218,11 @@ impl Outbox {
         self.submit(Command::RetireProducer(producer.get())).await.map(drop)
     }
 
-    /// The backlog, the topics, the lag of each subscriber, and the state of a cluster.
+    /// Returns the size of the backlog, the topics, the lag of each subscriber, and the state of a cluster.
     ///
     /// # Errors
     ///
-    /// If the outbox has failed or is closed.
+    /// If the outbox failed or is closed.
     pub async fn metrics(&self) -> Result<Metrics, Error> {
         self.check_owner()?;
         let bytes_max = self.0.backlog_bytes_max;
@@ -226,15 +234,18 @@ impl Outbox {
         Ok(metrics)
     }
 
-    /// Makes `members` the nodes of the cluster: pairs of id and `host:port`. Call it on a node that stays.
+    /// Changes the membership of the cluster to `members`, which are pairs of id and `host:port`. Call this
+    /// method on a node that remains a member.
     ///
-    /// Start each new node first, with an unused id and no [founders](crate::Cluster::founders). The call returns when
-    /// they have copied the backlog and vote. It retries without a deadline, and can be repeated after a crash.
+    /// Start each new node first, with an unused id and no [founders](crate::Cluster::founders). The call
+    /// returns when the new nodes have copied the backlog and become voters. It retries without a deadline,
+    /// and is safe to repeat after a crash.
     ///
     /// # Errors
     ///
-    /// [`Error::OutOfRange`] without 1 to 9 members, or if the outbox is embedded. [`Error::Unreachable`] if, for 10
-    /// seconds, no majority of `members` answers, or a voter does not answer at its new address.
+    /// [`Error::OutOfRange`] unless there are 1 to 9 members, or if the outbox is embedded.
+    /// [`Error::Unreachable`] if, for 10 seconds, no quorum of `members` responds, or a voter does not
+    /// respond at its new address.
     #[cfg(feature = "openraft")]
     pub async fn set_members(
         &self,
@@ -254,13 +265,14 @@ impl Outbox {
         }
     }
 
-    /// If this node leads its cluster, makes another voter the leader. Call it before a planned stop. Calls wait in the
-    /// meantime: some milliseconds with three voters, and 1.4 seconds with five.
+    /// If this node is the leader, transfers the leadership to another voter. Call this method before a
+    /// planned shutdown. During the transfer, calls wait for a few milliseconds with three voters, and for
+    /// 1.4 seconds with five.
     ///
     /// # Errors
     ///
-    /// [`Error::OutOfRange`] if the leader is the only voter. [`Error::Unavailable`] if no other one has taken over after
-    /// 5 seconds.
+    /// [`Error::OutOfRange`] if the leader is the only voter. [`Error::Unavailable`] if no other voter
+    /// becomes the leader within 5 seconds.
     #[cfg(feature = "openraft")]
     pub async fn hand_over(&self) -> Result<(), Error> {
         self.check_owner()?;
@@ -275,7 +287,7 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// If the outbox had failed, or is closed already.
+    /// If the outbox failed earlier, or is already closed.
     pub async fn close(self) -> Result<(), Error> {
         self.check_owner()?;
         let _all = self.0.permits.acquire_many(IN_FLIGHT_BYTES_MAX).await.map_err(|_| Error::Closed)?;

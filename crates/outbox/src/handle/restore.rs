@@ -21,18 +21,20 @@ use crate::store::import::{CHUNK_BYTES, Marker, Read};
 use crate::store::salvage::Salvage;
 use crate::store::thread::StoreThread;
 
-/// The state that [`Outbox::restore`] has kept. Later changes are lost. Its text explains that to an operator.
+/// A summary of the state that [`Outbox::restore`] recovered. Later changes are lost. The `Display` output
+/// explains the result to an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Restored {
     /// All topics with their newest events, ordered by name.
     pub topics: Vec<TopicMetrics>,
-    /// Each producer with its highest number, in the order of the ids.
+    /// Each producer with its highest number, sorted by id.
     pub producers: Vec<Origin>,
-    /// Each topic whose pending events were corrupt in a directory, with their number. Subscribers must
-    /// [skip](crate::Topic::skip_corrupt) them.
+    /// Each topic with corrupt pending events in the source directory, and the number of those events.
+    /// Subscribers must [skip](crate::Topic::skip_corrupt) them.
     pub corrupt: Vec<(String, u64)>,
-    /// A line for an operator about each corrupt part of a directory, and about each loss. Empty if it was intact.
+    /// One message for an operator per corruption in the source directory, and per loss. Empty if the
+    /// directory was intact.
     pub losses: Vec<String>,
     /// Whether the corruption has cost a change. A corrected byte or a corrupt acknowledged event costs none.
     pub(crate) has_loss: bool,
@@ -51,18 +53,23 @@ struct Source {
 }
 
 impl Outbox {
-    /// Makes an outbox in `directory`, which must be empty or absent. [Open](Self::open_with) it afterwards.
+    /// Creates an outbox from `source` in `directory`, which must be empty or absent. [Open](Self::open_with)
+    /// it afterwards.
     ///
-    /// `source` is a [backup](Self::backup), or the directory of a stopped outbox or node. It stays usable. Changes
-    /// after its state are lost, and the tokens of lost events get [`Refusal::UnknownToken`](crate::Refusal).
+    /// `source` is a [backup](Self::backup), or the directory of a stopped outbox or node. The source remains
+    /// usable. Changes that are newer than the source are lost, and the tokens of lost events are rejected
+    /// with [`Refusal::UnknownToken`](crate::Refusal).
     ///
-    /// From a corrupt directory, the restore keeps every readable record. Check [`Restored::losses`].
+    /// If the source directory is corrupt, the restore salvages every readable record. Check
+    /// [`Restored::losses`].
     ///
-    /// Without a cluster in `options`, the result is an embedded outbox. With one, the node must be the only founder. It
-    /// starts a new cluster, to which `set_members` adds empty nodes. The nodes of the old cluster cannot take part.
+    /// Without a cluster in `options`, the result is an embedded outbox. With a cluster, this node must be
+    /// the only founder. It bootstraps a new cluster, to which `set_members` adds empty nodes. The nodes of
+    /// the old cluster cannot join it.
     ///
-    /// If a cluster has permanently lost its majority, restore from a survivor's directory. That keeps its whole Raft log,
-    /// including calls whose outcome was unknown. It may lack confirmed events that only the lost nodes had.
+    /// If a cluster permanently loses its quorum, restore from the directory of a surviving node. The restore
+    /// applies that node's whole Raft log, including calls whose outcome was unknown. The result may lack
+    /// confirmed events that only the lost nodes stored.
     ///
     /// ```
     /// # use samestep_outbox::{Options, Outbox};
@@ -83,8 +90,8 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::Unusable`] or [`Error::Log`] if `source` is unreadable or in use, or if `directory` is not empty. After a
-    /// failure or a crash, `directory` cannot be opened until a restore has succeeded.
+    /// [`Error::Unusable`] or [`Error::Log`] if `source` is unreadable or in use, or if `directory` is not
+    /// empty. After a failure or a crash, `directory` cannot be opened until a restore succeeds.
     pub async fn restore(
         source: impl Into<PathBuf>,
         directory: impl Into<PathBuf>,

@@ -18,14 +18,15 @@ use crate::error::Error;
 use crate::event::Event;
 use crate::store::feed::{Mailbox, Next};
 
-/// The events of one topic for one subscriber, in order and without gaps. Created by
+/// A stream of the events of one topic for one subscriber, in order and without gaps. Created by
 /// [`Topic::subscribe`](crate::Topic::subscribe).
 ///
-/// A corrupt record ends only the streams of its own topic. A node of a cluster fetches it from a peer instead.
-/// If no copy is left, [skip](crate::Topic::skip_corrupt) it.
+/// A corrupt record ends only the streams of its own topic. A cluster node fetches the record from a peer
+/// instead. If no intact copy exists, [skip](crate::Topic::skip_corrupt) it.
 ///
-/// The stream waits for new events. It ends when the outbox is closed, or after one error: then subscribe again.
-/// Dropping it keeps the subscription, so unacknowledged events are delivered again.
+/// The stream waits for new events. It ends when the outbox is closed, or after it returns an error. After an
+/// error, subscribe again. Dropping the stream does not remove the subscription, so unacknowledged events are
+/// delivered again.
 #[derive(Debug)]
 pub struct Subscription {
     outbox: Outbox,
@@ -69,8 +70,8 @@ impl Subscription {
         poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }
 
-    /// Acknowledges `event` and all earlier ones, durably. Each call waits for a sync, so a fast consumer acknowledges
-    /// only now and then.
+    /// Durably acknowledges `event` and all earlier events. Each call waits for a sync, so for high
+    /// throughput, acknowledge periodically instead of after each event.
     ///
     /// # Errors
     ///

@@ -14,9 +14,10 @@ use crate::error::Error;
 use crate::event::Event;
 use crate::store::{Store, feed};
 
-/// One topic of an outbox, for its subscribers and for operators. Created by [`Outbox::topic`].
+/// A handle to one topic of an outbox, for subscribers and operators. Created by [`Outbox::topic`].
 ///
-/// The name of a subscriber follows the rule for [topics](Outbox::publish). Each call can fail with an [`Error`].
+/// Subscriber names follow the same rule as the names of [topics](Outbox::publish). Each call can fail with
+/// an [`Error`].
 #[derive(Clone, Copy, Debug)]
 pub struct Topic<'a> {
     pub(super) outbox: &'a Outbox,
@@ -24,21 +25,22 @@ pub struct Topic<'a> {
 }
 
 impl Topic<'_> {
-    /// Returns the events that `subscriber` has not acknowledged, and all later ones.
+    /// Returns a stream of the events that `subscriber` has not acknowledged, followed by all future events.
     ///
-    /// The first call creates the subscription, at the oldest event that the topic keeps. From then on the topic keeps
-    /// each event until `subscriber` acknowledges it. An earlier stream of this subscription on this node ends with
-    /// [`Error::Replaced`].
+    /// The first call creates the subscription, which starts at the oldest event that the topic retains. From
+    /// then on, the topic retains each event until `subscriber` acknowledges it. An earlier stream of this
+    /// subscription on this node ends with [`Error::Replaced`].
     pub async fn subscribe(self, subscriber: &str) -> Result<Subscription, Error> {
         self.resume(subscriber, None).await
     }
 
-    /// Like [`Self::subscribe`], but continues after the event of `token`, if there is one. This acknowledges nothing.
+    /// Like [`Self::subscribe`], but if `token` is given, the stream starts after that event. Resuming does
+    /// not acknowledge any event.
     ///
     /// # Errors
     ///
-    /// [`Refusal::UnknownToken`] if the outbox has lost that event, and [`Refusal::Expired`] if later ones are
-    /// acknowledged.
+    /// [`Refusal::UnknownToken`] if the outbox lost that event, and [`Refusal::Expired`] if later events are
+    /// already acknowledged.
     pub async fn resume(self, subscriber: &str, token: Option<Token>) -> Result<Subscription, Error> {
         let (topic, name) = self.own_names(subscriber)?;
         if let Some(token) = token {
@@ -50,11 +52,11 @@ impl Topic<'_> {
         Ok(Subscription::new(self.outbox.clone(), subscriber.into(), mailbox, seq, from))
     }
 
-    /// Acknowledges the event of `token` and all earlier ones, like [`Subscription::ack`].
+    /// Acknowledges the event that `token` identifies and all earlier events, like [`Subscription::ack`].
     ///
     /// # Errors
     ///
-    /// [`Refusal::UnknownToken`] if the topic has no such event.
+    /// [`Refusal::UnknownToken`] if the topic contains no such event.
     pub async fn ack(self, subscriber: &str, token: Token) -> Result<(), Error> {
         let (topic, name) = self.own_names(subscriber)?;
         match self.check_token(subscriber, token).await {
@@ -64,16 +66,19 @@ impl Topic<'_> {
         self.outbox.submit(Command::Acknowledge { topic, name, token }).await.map(drop)
     }
 
-    /// Removes a subscription, if it exists. If it was the topic's last one, also drops the topic's pending events.
+    /// Removes a subscription, if it exists. If it was the topic's last subscription, also drops the topic's
+    /// pending events.
     pub async fn unsubscribe(self, subscriber: &str) -> Result<(), Error> {
         let (topic, name) = self.own_names(subscriber)?;
         self.outbox.submit(Command::Unsubscribe { topic, name }).await.map(drop)
     }
 
-    /// Returns the oldest events that the topic keeps, or those after the token `after`. This changes nothing.
+    /// Returns the oldest events that the topic retains, or the events after the token `after`. This call
+    /// changes nothing.
     ///
-    /// The result has at most `count_max` events, from 1 to 4,096, and ends after about 1 MiB or before a corrupt
-    /// event. To continue, pass the token of its last event. It is empty only if no event follows.
+    /// The result contains at most `count_max` events. Range of `count_max`: 1 to 4,096. The result also ends
+    /// after about 1 MiB, and before a corrupt event. To continue, pass the token of the last returned event.
+    /// The result is empty only if no event follows.
     ///
     /// # Errors
     ///
@@ -114,16 +119,16 @@ impl Topic<'_> {
         Ok(events)
     }
 
-    /// Acknowledges the next events of `subscriber` if they are corrupt, and returns their sequence numbers. **The
-    /// subscriber never gets them.** The range is empty if its next event is intact, or if it has none. So it must first
-    /// acknowledge the events before the corrupt one.
+    /// Acknowledges the next events of `subscriber` if they are corrupt, and returns their sequence numbers.
+    /// **The subscriber never gets them.** The range is empty if the subscriber's next event is intact, or if
+    /// no event is pending. So the subscriber must first acknowledge the events before the corrupt one.
     ///
     /// A consumer that resumes with an earlier token gets [`Refusal::Expired`], so it learns of the gap.
     ///
     /// # Errors
     ///
-    /// [`Refusal::NotSubscribed`]. On a node, [`Error::Unreachable`] if a voter does not answer, because it may have a
-    /// copy.
+    /// [`Refusal::NotSubscribed`]. On a cluster node, [`Error::Unreachable`] if a voter does not respond,
+    /// because that voter may hold an intact copy.
     pub async fn skip_corrupt(self, subscriber: &str) -> Result<Range<u64>, Error> {
         let (topic, name) = self.own_names(subscriber)?;
         self.outbox.submit(Command::Barrier).await?;

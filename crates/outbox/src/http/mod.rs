@@ -32,36 +32,40 @@ pub(crate) use site::SameOrigin;
 use upload::Uploads;
 
 impl Outbox {
-    /// Returns the HTTP interface, with the feature `http`. It has no authentication: add your own as a layer.
+    /// Returns an axum router with the HTTP API. Requires the feature `http`. The router performs no
+    /// authentication, so add your own as a layer.
     ///
     /// | Request | Effect |
     /// |---|---|
-    /// | `POST /topics/{topic}` | Publishes the body: 201. With `Idempotency-Key: {producer}:{number}`, a repeat gets 200. |
+    /// | `POST /topics/{topic}` | Publishes the body: 201. With `Idempotency-Key: {producer}:{number}`, a retry gets 200. |
     /// | `POST /topics/{topic}/batch` | The same for 1 to 4,096 events, atomically. The body is JSON: `[{"text":"…"},{"base64":"…"}]`. |
     /// | `GET /topics/{topic}/subscribers/{name}` | Subscribes, and sends server-sent events. Resumes after the token in `Last-Event-ID`, or else in `?after=`. |
     /// | `POST /topics/{topic}/subscribers/{name}/ack` | Acknowledges up to the token in the body: 204. |
     /// | `DELETE /topics/{topic}/subscribers/{name}` | Unsubscribes: 204. |
     /// | `GET /producers` | Lists the producers and their highest numbers: `[{"number":1,"producer":7}]`. |
     /// | `DELETE /producers/{producer}` | Retires the producer: 204. |
-    /// | `GET /ready` | 200 if the outbox can serve calls, and 503 with the reason if it has failed or [lacks a quorum](crate::Metrics::has_quorum). |
+    /// | `GET /ready` | 200 if the outbox can serve calls, and 503 with the reason if it failed or [lacks a quorum](crate::Metrics::has_quorum). |
     /// | `GET /metrics` | [`Metrics::to_prometheus`](crate::Metrics::to_prometheus). |
     ///
-    /// Each event of a batch has one field: `text` for a payload in UTF-8, or `base64` for any, in the standard alphabet
-    /// with padding. One key covers the batch. [`publish_bytes_max`](crate::Options::publish_bytes_max) limits the
-    /// decoded payloads together, and the body may have twice that size plus 256 KiB.
+    /// Each event of a batch is an object with one field: `text` for a UTF-8 payload, or `base64` for any
+    /// payload, in the standard alphabet with padding. One idempotency key covers the whole batch.
+    /// [`publish_bytes_max`](crate::Options::publish_bytes_max) limits the total size of the decoded
+    /// payloads, and the body may be up to twice that size plus 256 KiB.
     ///
     /// The id of an event is its token. Its data is `{"seq":1,"text":"…"}`, or `{"seq":1,"base64":"…"}` if the payload
     /// is not UTF-8. An event of type `failure`, with `{"error":"…"}`, ends the stream, and a browser then reconnects.
     ///
-    /// Other errors are one line of text, and a 4xx changes nothing: 400 malformed, 403 other origin, 404 not subscribed,
-    /// 409 unknown token or forgotten number, 410 expired token, 413 too large, 415 compressed, 422 key used for other
-    /// content, 429 a limit is reached. After a 5xx, repeat the request.
+    /// The body of any other error is one line of text. A request that gets a 4xx status had no effect: 400
+    /// malformed, 403 cross-origin, 404 not subscribed, 409 unknown token or forgotten number, 410 expired
+    /// token, 413 too large, 415 compressed, 422 idempotency key reused for other content, 429 a limit is
+    /// reached. After a 5xx, retry the request.
     ///
-    /// A web page of another origin can change nothing, and cannot subscribe. To allow an origin, add a layer that checks
-    /// it, and removes the request's headers `Origin` and `Sec-Fetch-Site`.
+    /// Cross-origin requests from a browser can neither change anything nor subscribe. To allow an origin,
+    /// add a layer that checks the origin and removes the request headers `Origin` and `Sec-Fetch-Site`.
     ///
-    /// Bodies above 16 KiB share 64 MiB of memory, and further ones wait. A body gets 408 if it grows by less than 16
-    /// KiB in a minute, or in 2 seconds while others wait.
+    /// Request bodies above 16 KiB share 64 MiB of memory. While that memory is in use, further large bodies
+    /// wait. An upload gets 408 if less than 16 KiB arrives within a minute, or within 2 seconds while other
+    /// uploads wait.
     ///
     /// Streams end when the outbox is [closed](Self::close), so close it at the start of a graceful shutdown.
     pub fn router<S>(&self) -> Router<S> {
