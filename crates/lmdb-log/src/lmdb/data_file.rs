@@ -16,12 +16,12 @@ use crate::lmdb::tree::{Cursor, Entry, Events, KeyOrder, is_big_endian_number};
 
 /// One LMDB data file, open for reading.
 ///
-/// Reading does not map, lock or change the file. Each page is checked before its offsets are used. So corruption gives
-/// a typed error, and never a signal such as SIGBUS. Clones share the open file.
+/// Reading does not map, lock or change the file. Each page is checked before its offsets are used. So
+/// corruption causes a typed error, and never a signal such as SIGBUS. Clones share the open file.
 ///
-/// A `DataFile` shows the state after the last transaction that was committed before opening. Later transactions can
-/// reuse the pages of that state, and reads then fail with [`ReadError::Changed`]. To prevent this, hold the log's lock
-/// while you read (see [`lock::read`](crate::lock::read)).
+/// A `DataFile` reads the state after the last transaction that was committed before opening. Later
+/// transactions can reuse the pages of that state, and reads then fail with [`ReadError::Changed`]. To
+/// prevent this, hold the log's lock while you read (see [`lock::read`](crate::lock::read)).
 ///
 /// ```
 /// use samestep_lmdb_log::{DataFile, structure};
@@ -48,15 +48,17 @@ pub struct DataFile<R: ?Sized = File> {
     pages: Pages<R>,
 }
 
-/// Selects one of the two meta pages of a data file. Each leads to the state after one transaction.
+/// Selects one of the two meta pages of a data file. Each meta page is the root of the state after one
+/// transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetaChoice {
     /// The meta page of the newest transaction. Opening fails if a meta page is corrupt, or if a page of the file is
     /// missing.
     Newest,
-    /// The newest meta page that is sound, even if pages of the file are missing. For a salvage.
+    /// The newest valid meta page, even if pages of the file are missing. Use it to salvage a corrupt file.
     Surviving,
-    /// The meta page with this number, 0 or 1, even if pages of the file are missing. For a salvage.
+    /// The meta page with this number, 0 or 1, even if pages of the file are missing. Use it to salvage a
+    /// corrupt file.
     Only(u8),
 }
 
@@ -89,7 +91,7 @@ impl<R: ReadAt + ?Sized> DataFile<R> {
     ///
     /// # Errors
     ///
-    /// [`OpenError`] if the file cannot be read, or if it does not have the pages that `choice` needs.
+    /// [`OpenError`] if the file cannot be read, or if it lacks the pages that `choice` needs.
     pub fn with_reader(reader: Arc<R>, choice: MetaChoice) -> Result<Self, OpenError> {
         let byte_len = reader.byte_len()?;
         if byte_len == 0 {
@@ -130,7 +132,7 @@ impl<R: ReadAt + ?Sized> DataFile<R> {
         Ok(file)
     }
 
-    /// Sets the limits for reading. By default, a value can have up to 1 GiB.
+    /// Sets the limits for reading. By default, the maximum length of a value is 1 GiB.
     pub fn with_limits(self, limits: Limits) -> Self {
         Self { pages: Pages { limits, ..self.pages }, ..self }
     }
@@ -193,12 +195,12 @@ impl<R: ReadAt + ?Sized> DataFile<R> {
         Ok(tables)
     }
 
-    /// All keys and values of a table, in ascending order of keys. The result is in memory, so use this only for small
-    /// tables.
+    /// All keys and values of a table, in ascending order of keys. The whole result is loaded into memory, so
+    /// use this method only for small tables.
     ///
     /// # Errors
     ///
-    /// [`ReadError`] if the table is corrupt, [`ReadError::Flags`] if a key can have several values.
+    /// [`ReadError`] if the table is corrupt, [`ReadError::Flags`] if the table allows duplicate keys.
     pub fn pairs(&self, table: Table) -> Result<Vec<Pair>, ReadError> {
         refuse_duplicates(table)?;
         let mut cursor = Cursor::new(self.pages.clone(), table.record, KeyOrder::of(&table.record));
@@ -215,7 +217,7 @@ impl<R: ReadAt + ?Sized> DataFile<R> {
     ///
     /// # Errors
     ///
-    /// [`ReadError::Flags`] if the keys are not numbers, or if a key can have several values.
+    /// [`ReadError::Flags`] if the keys are not numbers, or if the table allows duplicate keys.
     pub fn events(&self, table: Table) -> Result<Events<R>, ReadError> {
         let flags = table.record.flags;
         let order = self.number_order(table)?.ok_or(ReadError::Flags { flags })?;

@@ -10,11 +10,12 @@ pub enum OpenError {
     /// The file does not exist or cannot be read.
     #[error("the file cannot be read")]
     Io(#[from] io::Error),
-    /// The file has 0 bytes. This is an error, because LMDB would create a new database in the file and hide the loss.
+    /// The file is empty. This is an error, because LMDB would create a new database in the file and hide the
+    /// loss.
     #[error("the file has 0 bytes, but a data file has at least two pages: restore it from a copy")]
     Empty,
-    /// A meta page is corrupt. If the other one is sound, [`MetaChoice::Surviving`](crate::MetaChoice::Surviving) opens
-    /// the file for a salvage.
+    /// A meta page is corrupt. If the other one is valid,
+    /// [`MetaChoice::Surviving`](crate::MetaChoice::Surviving) opens the file for salvaging.
     #[error("meta page {page} is corrupt: {problem}; restore the file from a copy, or salvage what is left")]
     Meta {
         /// The meta page, 0 or 1.
@@ -78,14 +79,14 @@ pub enum MetaProblem {
         /// The format version in the meta page.
         found: u32,
     },
-    /// The header has a wrong page number, or does not have the flags of a meta page.
+    /// The page header contains a wrong page number, or lacks the flags of a meta page.
     #[error(
         "its header has page number {number} and flags {flags:#06x}, but must have its own number and flags 0x0008"
     )]
     Header {
         /// The page number in the header.
         number: u64,
-        /// The flags in the header. A meta page has 0x0008.
+        /// The flags in the header. The flags of a meta page are 0x0008.
         flags: u16,
     },
     /// The page size is not a power of two from 256 to 65536, or differs between the meta pages.
@@ -112,29 +113,30 @@ pub enum MetaProblem {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PageProblem {
-    /// The [`TreeRecord`](crate::TreeRecord) of a table is invalid, for example because it has entries and no root
-    /// page.
+    /// The [`TreeRecord`](crate::TreeRecord) of a table is invalid, for example because it counts entries but
+    /// lacks a root page.
     #[error("the record of a table is invalid: its root page, depth and counts do not match")]
     Record,
-    /// An entry refers to a meta page, or to a page that the file does not have.
+    /// An entry refers to a meta page, or to a page that does not exist in the file.
     #[error("an entry refers to a meta page, or to a page that the file does not have")]
     Outside,
-    /// The page is of the wrong kind, for example a leaf instead of a branch. A page of zeros has flags 0.
+    /// The page is of the wrong kind, for example a leaf instead of a branch. The flags of a zeroed page are 0.
     #[error("the page has flags {flags:#06x}, but its position in the tree requires another kind of page")]
     Kind {
         /// The flags of the page.
         flags: u16,
     },
-    /// The header has the number of another page.
+    /// The page header contains the number of another page.
     #[error("its header has the number of another page, {found}")]
     Number {
         /// The number in the header.
         found: u64,
     },
-    /// The header has invalid bounds for the free space on the page, or the entries do not fill the rest of it.
+    /// The page header contains invalid bounds for the free space on the page, or the entries do not fill the
+    /// rest of it.
     #[error("its header has invalid bounds for the free space on the page")]
     Bounds,
-    /// An entry extends past the end of the page, or its key has a length that the table does not allow.
+    /// An entry extends past the end of the page, or the length of its key is invalid for the table.
     #[error("entry {at} extends past the end of the page, or its key has an invalid length")]
     Node {
         /// The index of the entry on its page, from 0.
@@ -143,7 +145,8 @@ pub enum PageProblem {
     /// A key is not greater than the previous key, or not less than the next one. The previous and the next key can be
     /// on other pages.
     ///
-    /// The page can be sound: a program can give a table its own comparator, and LMDB does not record that in the file.
+    /// The page is not necessarily corrupt: a program can set a custom comparator for a table, and LMDB does
+    /// not record that in the file.
     #[error(
         "the key of entry {at} is out of order: keys must ascend, unless the table has its own comparator"
     )]
@@ -159,16 +162,17 @@ pub enum PageProblem {
         /// The number of pages, according to the header of the first one.
         pages: u32,
     },
-    /// The page belongs to two trees, or to two places in one tree.
+    /// The page is referenced by two trees, or twice within one tree.
     #[error("the page is used in two places")]
     Shared,
     /// The page is listed as free, but is in use or listed twice. A writer could overwrite data on the page.
     #[error("the page is listed as free, but is in use or listed twice")]
     Free,
-    /// The table's [`TreeRecord`](crate::TreeRecord) has a wrong number of branch, leaf or overflow pages.
+    /// The table's [`TreeRecord`](crate::TreeRecord) records a wrong number of branch, leaf or overflow
+    /// pages.
     #[error("the table's record states a wrong number of branch, leaf or overflow pages")]
     Counts,
-    /// The table's [`TreeRecord`](crate::TreeRecord) has a wrong number of entries.
+    /// The table's [`TreeRecord`](crate::TreeRecord) records a wrong number of entries.
     #[error("the table has {found} entries, but its record counts {expected}")]
     Entries {
         /// Number of entries on the pages of the table.
@@ -176,7 +180,7 @@ pub enum PageProblem {
         /// Number of entries according to the record.
         expected: u64,
     },
-    /// An entry has flags that LMDB never sets in such a table.
+    /// An entry carries flags that LMDB never sets in such a table.
     #[error("entry {at} has flags {flags:#06x}, which LMDB never sets in this table")]
     EntryFlags {
         /// The index of the entry on its page, from 0.
@@ -190,14 +194,15 @@ pub enum PageProblem {
         /// The flags of the table.
         flags: u16,
     },
-    /// A list of free pages has an invalid transaction or count, or its pages do not descend.
+    /// A free list contains an invalid transaction id or count, or its page numbers are not in descending
+    /// order.
     #[error("a list of free pages has an invalid transaction, count or order")]
     FreeList,
-    /// The transaction of a meta page does not fit the page. Transaction n writes meta page n modulo 2, and follows that
-    /// of the other meta page.
+    /// The transaction id of a meta page is inconsistent. Transaction n must be in meta page n modulo 2, and
+    /// the ids in the two meta pages must be consecutive.
     #[error("the meta page has transaction {found}, which does not fit its number or the other meta page")]
     Transaction {
-        /// The transaction of the meta page.
+        /// The transaction id in the meta page.
         found: u64,
     },
 }
@@ -209,8 +214,8 @@ impl PageProblem {
     }
 }
 
-/// Why a page or an entry could not be read. After an error, a reader does not move: the next call tries the same entry
-/// again.
+/// Why a page or an entry could not be read. After an error, a reader does not advance: the next call tries
+/// the same entry again.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
@@ -243,7 +248,7 @@ pub enum ReadError {
         /// The limit, in bytes.
         limit_bytes: u64,
     },
-    /// The table cannot be an event log: a key can have several values, or the keys are not numbers.
+    /// The table cannot be an event log: it allows duplicate keys, or the keys are not numbers.
     #[error(
         "the table has flags {flags:#06x}, so it is not an event log: choose a table with integer keys and no duplicates"
     )]
@@ -251,12 +256,13 @@ pub enum ReadError {
         /// LMDB's flags of the table.
         flags: u16,
     },
-    /// A writer has committed two or more transactions since the file was opened, so it may have reused the pages of
-    /// that state. This is not corruption. Open the file again.
+    /// A writer committed two or more transactions since the file was opened, so it may have reused the pages
+    /// of that state. This is not corruption. Open the file again.
     #[error("the file has changed while it was read: try again, or stop its writer first")]
     Changed,
-    /// The table of events of a pier lacks LMDB's flag for integer keys, so LMDB sorts the events by their lowest byte.
-    /// `mdb_load` 0.9.35 drops that flag. [`page_scan`](crate::page_scan) still finds the events.
+    /// The table of events of a pier lacks LMDB's flag for integer keys, so LMDB sorts the events by their
+    /// least significant byte first. `mdb_load` 0.9.35 drops that flag. [`page_scan`](crate::page_scan) still
+    /// finds the events.
     #[error(
         "the table of events lacks the flag for integer keys, as after `mdb_load`: `salvage` restores the flag"
     )]

@@ -38,9 +38,9 @@ pub struct Meta {
     pub free: TreeRecord,
     /// The tree of the unnamed table, which contains the names of all other tables.
     pub main: TreeRecord,
-    /// The greatest page number that was ever used.
+    /// The highest page number that was ever used.
     pub last_page: u64,
-    /// The number of the transaction. Of the two meta pages, the one with the greater number is the current one.
+    /// The transaction id. Of the two meta pages, the one with the higher id is current.
     pub transaction: u64,
 }
 

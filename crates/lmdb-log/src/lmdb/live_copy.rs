@@ -25,7 +25,7 @@ use crate::lmdb::read_at::ReadAt;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LiveCopy {
-    /// The number of the last transaction that the copy includes.
+    /// The id of the last transaction that the copy includes.
     pub transaction: u64,
     /// Number of pages that were copied again, because a transaction had changed them.
     pub pages_again: u64,
@@ -44,7 +44,7 @@ pub enum LiveCopyError {
     /// The copy cannot be written.
     #[error("the copy cannot be written")]
     Write(#[source] io::Error),
-    /// During the copy, transactions changed pages faster than these could be copied.
+    /// During the copy, transactions changed pages faster than the pages could be copied.
     #[error("transactions change the file faster than it can be copied: try again when fewer are committed")]
     TooFast,
 }

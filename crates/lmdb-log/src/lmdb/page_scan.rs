@@ -43,8 +43,8 @@ impl Found {
         self.entries.iter().filter(|(_, entry)| entry.is_ambiguous).map(|(number, _)| *number)
     }
 
-    /// Reads the value of entry `number` from `reader`, which must read the file that was scanned. Returns `None` if
-    /// the entry was not found, is ambiguous, or has changed since the scan.
+    /// Reads the value of entry `number` from `reader`, which must read the file that was scanned. Returns
+    /// `None` if the entry was not found, is ambiguous, or changed since the scan.
     pub fn value<R: ReadAt + ?Sized>(&self, reader: &R, number: u64) -> Option<Vec<u8>> {
         let entry = self.entries.get(&number).filter(|entry| !entry.is_ambiguous)?;
         let mut page = vec![0; self.page_bytes];
@@ -58,8 +58,8 @@ impl Found {
 /// Reads every page of a file, and finds the entries whose number is in one of the `wanted` ranges and whose value
 /// `is_plausible` accepts.
 ///
-/// The ranges must be in ascending order. `page_bytes` is the page size of the file: see [`page_bytes()`] if no meta
-/// page is sound.
+/// The ranges must be in ascending order. `page_bytes` is the page size of the file: see [`page_bytes()`] if
+/// no meta page is valid.
 ///
 /// Memory: one value, and the offset of each entry found.
 ///
@@ -104,10 +104,10 @@ pub fn scan<R: ReadAt + ?Sized>(
     Ok(found)
 }
 
-/// Finds the page size of a file without a sound meta page, in bytes.
+/// Infers the page size of a file without a valid meta page, in bytes.
 ///
-/// Each page begins with its own number. The result is the page size with which the largest part of the file has this
-/// form. `None` if no page is found with any size.
+/// Each page begins with its own page number. The result is the page size for which the largest part of the
+/// file matches this pattern, or `None` if no size yields any page.
 ///
 /// # Errors
 ///

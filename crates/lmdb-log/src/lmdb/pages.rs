@@ -21,7 +21,7 @@ pub(crate) struct Pages<R: ?Sized> {
 /// Limits for reading data files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Maximum length of a value, in bytes. Default: 1 GiB. A longer value gives [`ReadError::TooLong`].
+    /// Maximum length of a value, in bytes. Default: 1 GiB. A longer value causes [`ReadError::TooLong`].
     ///
     /// The reader allocates memory for the whole value, but never more than the length of the file.
     pub value_bytes_max: u64,

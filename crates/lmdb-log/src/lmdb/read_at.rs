@@ -4,15 +4,15 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-/// Reads the bytes of a data file by position, without a memory map.
+/// Reads the bytes of a data file at given offsets, without `mmap`.
 ///
-/// If the file is truncated while it is read, the result is [`io::ErrorKind::UnexpectedEof`]. With a memory map, a
-/// signal would end the process.
+/// If the file is truncated while it is read, the result is [`io::ErrorKind::UnexpectedEof`]. With a memory
+/// map, SIGBUS would kill the process.
 pub trait ReadAt {
     /// The current length of the file, in bytes.
     fn byte_len(&self) -> io::Result<u64>;
 
-    /// Fills `buf` with the bytes from `offset` on.
+    /// Fills `buf` with the bytes starting at `offset`.
     ///
     /// # Errors
     ///

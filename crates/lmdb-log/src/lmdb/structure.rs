@@ -38,11 +38,12 @@ pub struct Structure {
     /// Number of pages that are neither in use nor free. Such pages waste space, but do no harm. 0 if any page is
     /// corrupt, because they cannot be counted then.
     pub leaked_pages: u64,
-    /// The names of the tables whose keys, or whose values of one key, do not ascend. Such a table has its own
-    /// comparator, which LMDB does not record in the file, or it is corrupt. All its other rules are checked.
+    /// The names of the tables whose keys, or whose duplicate values of one key, are not in ascending order.
+    /// Such a table either uses a custom comparator, which LMDB does not record in the file, or is corrupt.
+    /// All other invariants of the table are still checked.
     ///
-    /// The readers need the order in the unnamed table and in tables whose keys are numbers. There, it is reported in
-    /// `damages`, as [`PageProblem::Order`].
+    /// The readers require ascending keys in the unnamed table and in tables whose keys are numbers. In those
+    /// tables, a wrong order is reported in `damages`, as [`PageProblem::Order`].
     pub unordered_tables: Vec<Vec<u8>>,
 }
 
@@ -71,8 +72,8 @@ impl DamagedPage {
 ///
 /// # Errors
 ///
-/// [`ReadError::Io`] if the device reports an error, and [`ReadError::Changed`] if a writer interferes. Corruption is
-/// not an error, but part of the result.
+/// [`ReadError::Io`] if the device reports an error, and [`ReadError::Changed`] if a concurrent writer may
+/// have reused pages. Corruption is not an error, but part of the result.
 pub fn check<R: ReadAt + ?Sized>(file: &DataFile<R>) -> Result<Structure, ReadError> {
     check_with_logs(file, &|_| true)
 }

@@ -13,7 +13,7 @@ use crate::links;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Layout {
-    /// The start of the name of an epoch's directory. The epoch's number follows, in decimal.
+    /// The prefix of the name of an epoch's directory. The epoch's number follows, in decimal.
     pub epoch_prefix: &'static str,
     /// The name of the data file. [`EpochWriter`](crate::EpochWriter) supports only `data.mdb`.
     pub data_file: &'static str,
@@ -49,8 +49,8 @@ impl Layout {
         format!("{}{number}", self.epoch_prefix)
     }
 
-    /// The number in the name of an epoch's directory, or `None` if `name` has another form. Leading zeros are
-    /// accepted.
+    /// The number in the name of an epoch's directory, or `None` if `name` does not match the layout. Leading
+    /// zeros are accepted.
     pub fn parse_epoch_name(&self, name: &str) -> Option<u64> {
         let digits = name.strip_prefix(self.epoch_prefix)?;
         // `parse` accepts a sign, which epochs do not have.
@@ -59,7 +59,8 @@ impl Layout {
 
     /// The epochs in `dir`, sorted by number and then by name.
     ///
-    /// An epoch is a directory, or a symbolic link to one. A file is ignored, even if it has the name of an epoch.
+    /// An epoch is a directory, or a symbolic link to one. A file is ignored, even if it is named like an
+    /// epoch.
     ///
     /// # Errors
     ///

@@ -35,18 +35,18 @@ pub enum LockState {
     Held(Holder),
 }
 
-/// Why the content of a lock file was ignored.
+/// The reason why a lock file is stale, so that its content was ignored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Stale {
-    /// The process whose id is in the file has ended.
+    /// The process whose id is in the file no longer exists.
     #[error("process {pid}, which created the lock file, has ended")]
     Dead {
         /// The id of the process.
         pid: u32,
     },
-    /// The process that wrote the file has ended, and another process has its id now. That process started after the
-    /// file was written.
+    /// The process that wrote the file exited, and its id was reused: the process with that id started after
+    /// the file was written.
     #[error("process {pid}, which created the lock file, has ended, and another process has that id now")]
     Reused {
         /// The id of the process.
@@ -64,17 +64,17 @@ pub enum Stale {
     },
 }
 
-/// A process that has a log open.
+/// A process that holds a log open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
     /// The id of the process. `None` if it is unknown, for example because the process runs on another machine or in
     /// another container.
     pub pid: Option<u32>,
-    /// How the process was found.
+    /// How the process was detected.
     pub evidence: Evidence,
 }
 
-/// How a process that has a log open was found.
+/// How the process that holds a log open was detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Evidence {
@@ -85,7 +85,8 @@ pub enum Evidence {
     ProcessId,
     /// The process holds a record lock on LMDB's own lock file, so it has the data file open with LMDB.
     Environment,
-    /// The process holds an `flock` on the directory of the log. Such a lock does not show the id of its holder.
+    /// The process holds an `flock` on the directory of the log. Such a lock does not reveal the id of its
+    /// holder.
     DirectoryLock,
 }
 
@@ -119,11 +120,11 @@ pub fn probe(path: &Path) -> io::Result<LockState> {
     read_state(&file)
 }
 
-/// Returns another process that has a data file open with LMDB, or `None` if there is none. `path` is LMDB's own lock
-/// file, `lock.mdb` next to the data file.
+/// Returns another process that holds a data file open with LMDB, or `None` if there is none. `path` is
+/// LMDB's own lock file, `lock.mdb` next to the data file.
 ///
-/// Every program that uses LMDB's locks holds a record lock on that file while it has the data file open. The calling
-/// process itself does not count.
+/// Every program that uses LMDB's locks holds a record lock on that file while the data file is open. The
+/// calling process itself does not count.
 pub fn probe_environment(path: &Path) -> io::Result<Option<Holder>> {
     let _turn = held::turn();
     let Some(inode) = Inode::of_path(path)? else { return Ok(None) };
@@ -134,7 +135,7 @@ pub fn probe_environment(path: &Path) -> io::Result<Option<Holder>> {
     record_lock(&File::open(path)?, Evidence::Environment)
 }
 
-/// Keeps writers from using the log until the guard is dropped. Created by [`read()`].
+/// Excludes writers from the log until the guard is dropped. Created by [`read()`].
 #[derive(Debug)]
 pub struct ReadGuard {
     /// Why the content of the lock file was ignored, if it was.
@@ -198,7 +199,7 @@ pub fn read(path: &Path, ids: ProcessIds) -> Result<ReadGuard, LockError> {
     Err(LockError::Moving { path: path.to_owned() })
 }
 
-/// Keeps readers and writers from using the log until the guard is dropped. Created by [`write()`].
+/// Excludes readers and other writers from the log until the guard is dropped. Created by [`write()`].
 ///
 /// Dropping the guard removes the lock file, unless a forked child drops its copy.
 #[derive(Debug)]
@@ -252,7 +253,8 @@ impl Drop for WriteGuard {
 /// Locks a log for writing. `path` is the log's lock file, not LMDB's `lock.mdb`. Creates the file if necessary, and
 /// writes this process's id to it. No other reader or writer can lock the log.
 ///
-/// If the disk or the quota has no room for the id, the file stays empty, and the record lock alone protects the log.
+/// If the id cannot be written because the disk is full or the quota is exceeded, the file stays empty, and
+/// the record lock alone protects the log.
 ///
 /// # Errors
 ///
@@ -306,7 +308,7 @@ fn write_own_pid(file: &File) -> io::Result<()> {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LockError {
-    /// The log is open, usually in another process. Stop that process, or wait until it ends.
+    /// The log is open, usually in another process. Stop that process, or wait until it exits.
     #[error("{} {}", path.display(), described(holder))]
     InUse {
         /// The lock file.

@@ -48,8 +48,8 @@ impl EpochLog {
     /// # Errors
     ///
     /// [`LogError::List`] if the directory cannot be read, or if an epoch is a link that cannot be followed.
-    /// [`LogError::SameEpoch`] if two directories have the same epoch. [`LogError::OtherNames`] if there is no epoch,
-    /// but a data file in a location that does not match `layout`.
+    /// [`LogError::SameEpoch`] if two directories have the same epoch number. [`LogError::OtherNames`] if
+    /// there is no epoch, but a data file exists in a location that does not match `layout`.
     pub fn open(dir: &Path, layout: Layout) -> Result<Self, LogError> {
         let list = |source| LogError::List { path: dir.to_owned(), source };
         let epochs = layout.epochs_in(dir).map_err(list)?;
@@ -65,7 +65,7 @@ impl EpochLog {
     ///
     /// # Errors
     ///
-    /// [`LogError::SameEpoch`] if two directories have the same epoch.
+    /// [`LogError::SameEpoch`] if two directories have the same epoch number.
     pub fn from_epochs(epochs: Vec<EpochDir>, layout: Layout) -> Result<Self, LogError> {
         for pair in epochs.windows(2) {
             if pair[0].number == pair[1].number {
@@ -76,7 +76,7 @@ impl EpochLog {
         Ok(Self { layout, limits: Limits::default(), epochs })
     }
 
-    /// Sets the limits for reading. By default, a value can have up to 1 GiB.
+    /// Sets the limits for reading. By default, the maximum length of a value is 1 GiB.
     pub fn with_limits(self, limits: Limits) -> Self {
         Self { limits, ..self }
     }
@@ -92,7 +92,7 @@ impl EpochLog {
         self.epochs.first().and_then(|epoch| Index::new(epoch.number).next())
     }
 
-    /// The events of one epoch, or `None` if the epoch has none yet.
+    /// The events of one epoch, or `None` if the epoch is still empty.
     ///
     /// # Errors
     ///
@@ -119,7 +119,7 @@ impl EpochLog {
         }
     }
 
-    /// A reader that starts with event `from` and continues through all later epochs.
+    /// Returns a reader that starts with event `from` and continues through all later epochs.
     ///
     /// If `from` is after the end of the log, the reader returns no event.
     ///
@@ -145,7 +145,8 @@ impl EpochLog {
 
 /// Reads the events of all epochs in order, and checks that none is missing. Created by [`EpochLog::reader`].
 ///
-/// A writer may append meanwhile. The reader returns at least the events that an epoch had when the reader reached it.
+/// A writer may append concurrently. The reader returns at least the events that an epoch contained when the
+/// reader opened it.
 #[derive(Debug)]
 pub struct LogReader {
     log: EpochLog,
@@ -166,9 +167,9 @@ impl LogReader {
     ///
     /// # Errors
     ///
-    /// [`LogError`] if the log is corrupt, or if an event or epoch is missing. After an error, the reader does not
-    /// move, and the next call tries the same step again. The cause is [`ReadError::Changed`] if a writer has
-    /// interrupted 100 attempts to read one event.
+    /// [`LogError`] if the log is corrupt, or if an event or epoch is missing. After an error, the reader
+    /// does not advance, and the next call tries the same step again. The cause is [`ReadError::Changed`] if
+    /// a concurrent writer invalidated 100 attempts to read one event.
     #[inline]
     pub fn next_event(&mut self) -> Result<Option<Event<'_>>, LogError> {
         if !self.has_unlent && !self.advance()? {
@@ -328,7 +329,7 @@ pub enum LogError {
         /// The error of the operating system.
         source: io::Error,
     },
-    /// Two directories have the same epoch, for example `0i7` and `0i007`.
+    /// Two directories have the same epoch number, for example `0i7` and `0i007`.
     #[error("{} and {} are both epoch {number}: move one away", path.display(), other.display())]
     SameEpoch {
         /// The number of the epoch.
@@ -358,8 +359,8 @@ pub enum LogError {
         /// The name of the other table. Empty for the unnamed table.
         found: String,
     },
-    /// The first epoch has events that are too early for its number. For example, epoch 700 must begin with event 701
-    /// or later.
+    /// The first epoch contains events that precede its number. For example, epoch 700 must begin with event
+    /// 701 or later.
     #[error("{} starts with event {found}, but the number of the epoch requires {first} or later: check the directory's name", path.display())]
     EarlyEvent {
         /// The data file.

@@ -52,8 +52,8 @@ impl WriteOptions {
 ///
 /// The caller must hold the log's write lock. LMDB also locks its own file, `lock.mdb`, next to the data file.
 ///
-/// While another program has a read transaction of LMDB open, freed pages are not reused, and the file grows faster.
-/// If that program is killed, the next write releases its transaction.
+/// While another program holds an LMDB read transaction open, freed pages are not reused, and the file grows
+/// faster. If that program is killed, the next write clears its stale transaction.
 ///
 /// If the data file is removed, moved away or replaced, each later write fails with [`WriteError::Io`]. So does each
 /// write of a forked child, which does not inherit the lock.
@@ -97,16 +97,18 @@ pub struct EpochWriter<'g> {
 type EventsTable<'e> = Database<'e, U64<NativeEndian>, Bytes, IntegerComparator>;
 
 impl<'g> EpochWriter<'g> {
-    /// Creates the data file of epoch `number` in the directory `dir`, which must exist and must not have a data file.
+    /// Creates the data file of epoch `number` in the directory `dir`, which must exist and must not contain
+    /// a data file.
     ///
-    /// The file has no table yet. On return it is durable, and so are the directories in the path `dir`. A crash during
-    /// the call can leave an empty file: [`Self::open`] refuses such a file, and this function accepts it.
+    /// The new file contains no table. On return, the file is durable, and so are the directories in the path
+    /// `dir`. A crash during the call can leave an empty file: [`Self::open`] rejects such a file, and this
+    /// function accepts it.
     ///
     /// # Errors
     ///
-    /// [`WriteError::Exists`] if there is a data file that is not empty. [`WriteError::Unsupported`] if the `layout`
-    /// gives the data file another name than `data.mdb`, or the table of events an invalid name. Other problems give
-    /// another [`WriteError`]. After an error, the files that the call created are removed.
+    /// [`WriteError::Exists`] if there is a data file that is not empty. [`WriteError::Unsupported`] if the
+    /// data file in `layout` is not named `data.mdb`, or if the name of the table of events is invalid. Other
+    /// problems cause another [`WriteError`]. After an error, the files that the call created are removed.
     pub fn create(
         dir: &Path,
         number: u64,
@@ -143,16 +145,16 @@ impl<'g> EpochWriter<'g> {
         })
     }
 
-    /// Checks all pages of the data file of epoch `number` in the directory `dir`, and opens the file. The time for the
-    /// check grows with the file. Other named tables than that of the events may have their own comparators.
+    /// Checks all pages of the data file of epoch `number` in the directory `dir`, and opens the file. The
+    /// duration of the check grows with the size of the file. Named tables other than the table of events may
+    /// use custom comparators.
     ///
     /// # Errors
     ///
-    /// [`WriteError::Damaged`] unless the file is as LMDB writes it, because LMDB could then crash or overwrite
-    /// good pages.
-    /// [`WriteError::NoTable`] if the events are in another table than `layout` says.
-    /// [`WriteError::Unsupported`] if the log can only be read. [`WriteError::Io`] if a later epoch beside `dir` is a
-    /// link that cannot be followed. Other problems give another [`WriteError`].
+    /// [`WriteError::Damaged`] if the file is not well-formed, because LMDB could then crash or overwrite
+    /// intact pages. [`WriteError::NoTable`] if the events are not in the table that `layout` names.
+    /// [`WriteError::Unsupported`] if the log can only be read. [`WriteError::Io`] if a later epoch next to
+    /// `dir` is a link that cannot be followed. Other problems cause another [`WriteError`].
     pub fn open(
         dir: &Path,
         number: u64,
@@ -237,7 +239,7 @@ impl<'g> EpochWriter<'g> {
         Ok(writer)
     }
 
-    /// The number of the last event. If the epoch has no event yet, this is the number of the epoch.
+    /// The number of the last event. If the epoch is still empty, this is the number of the epoch.
     pub fn last(&self) -> u64 {
         self.last
     }
@@ -245,14 +247,15 @@ impl<'g> EpochWriter<'g> {
     /// Writes `pairs` to the table `table`, whose keys are strings, in one transaction. Creates the table if necessary,
     /// and replaces the values of existing keys. The pairs are durable on return.
     ///
-    /// A writer can use up to 31 tables of pairs. It compares keys by their bytes, so do not pass a table for which
-    /// another program has its own comparator. Such a table is refused only if its keys are already in another order.
+    /// A writer can use up to 31 tables of pairs. It compares keys by their bytes, so do not pass a table for
+    /// which another program uses a custom comparator. Such a table is rejected only if its keys are already
+    /// in another order.
     ///
     /// # Errors
     ///
-    /// [`WriteError::Unsupported`] if `table` is the table of events, has integer keys or several values per key, or has
-    /// a zero byte in its name. [`WriteError::Lmdb`] if the name or a key is empty, or longer than 511 bytes.
-    /// [`WriteError::MapFull`] if the file is full. After an error, no pair was written.
+    /// [`WriteError::Unsupported`] if `table` is the table of events, uses integer keys or duplicate keys, or
+    /// if its name contains a NUL byte. [`WriteError::Lmdb`] if the name or a key is empty, or longer than
+    /// 511 bytes. [`WriteError::MapFull`] if the file is full. After an error, no pair was written.
     pub fn put_pairs(&mut self, table: &str, pairs: &[(&str, &[u8])]) -> Result<(), WriteError> {
         check_owner(self.guard)?;
         let env = self.env();
@@ -518,19 +521,20 @@ pub enum WriteError {
         /// The condition for appending events that the log does not meet.
         problem: &'static str,
     },
-    /// The directory already has a data file.
+    /// The directory already contains a data file.
     #[error("{} exists already: choose an empty directory", path.display())]
     Exists {
         /// The file.
         path: PathBuf,
     },
-    /// This process already has the file open for writing, or another program has it open with another version of LMDB.
+    /// This process already holds the file open for writing, or another program holds it open with a
+    /// different version of LMDB.
     #[error("{} is already open in this process, or in a program with another version of LMDB: close it there first", path.display())]
     InUse {
         /// The directory of the epoch.
         path: PathBuf,
     },
-    /// The data file has reached its maximum size, [`WriteOptions::map_bytes`].
+    /// The data file reached its maximum size, [`WriteOptions::map_bytes`].
     #[error("{}: the data file has reached the mapped size: set a larger `map_bytes` (`--lmdb-map-size`)", path.display())]
     MapFull {
         /// The directory of the epoch.

@@ -14,8 +14,8 @@ use crate::replay::state_machine::{FailureKind, StateMachine};
 
 /// Applies the events of a log to a state machine, from the first one that its state does not include.
 ///
-/// A replay applies every event once, in order, and never writes to the log. If an event cannot be applied, the replay
-/// ends with the state after the event before it.
+/// A replay applies every event once, in order, and never writes to the log. If an event cannot be applied,
+/// the replay ends, and the state includes all events before that one.
 ///
 /// ```
 /// use samestep_lmdb_log::{Index, Record, Replay, ReplayOptions, ReplaySource, StateMachine};
@@ -84,8 +84,8 @@ impl<M: StateMachine> Replay<M> {
     ///
     /// # Errors
     ///
-    /// [`ReplayFailure::Restore`] if the machine refuses the state, [`ReplayFailure::RestoredHash`] if the hash of the
-    /// restored state differs from the saved one.
+    /// [`ReplayFailure::Restore`] if the machine rejects the state, [`ReplayFailure::RestoredHash`] if the
+    /// hash of the restored state differs from the saved one.
     pub fn restore(mut machine: M, snapshot: &Snapshot) -> Result<Self, ReplayFailure<M::Error>> {
         let number = snapshot.number;
         let restored = machine.restore(number, &snapshot.state);
@@ -123,13 +123,14 @@ impl<M: StateMachine> Replay<M> {
     /// [`ReplayOptions::snapshot_every`] events and at the end of the replay. This includes a replay that fails, unless
     /// the failure made the state unusable.
     ///
-    /// If the observer stops the replay, the result is [`End::Interrupted`], not an error. To continue after an
-    /// interrupt or an error, pass a new source: the old one has already returned the event that was not applied.
+    /// If the observer stops the replay, the result is [`End::Interrupted`], not an error. To continue after
+    /// an interrupt or an error, pass a new source: the old one already returned the event that was not
+    /// applied.
     ///
     /// # Errors
     ///
-    /// [`ReplayError`]. The machine then has the state after event [`Self::number`], except after a failed boot and
-    /// after [`FailureKind::Lost`].
+    /// [`ReplayError`]. The machine then holds the state after event [`Self::number`], except after a failed
+    /// boot and after [`FailureKind::Lost`].
     pub fn run_with<S: ReplaySource>(
         &mut self,
         source: &mut S,

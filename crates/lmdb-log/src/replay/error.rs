@@ -60,7 +60,7 @@ pub enum ReplayFailure<M: Error + 'static> {
         /// Number of events in the log.
         found: u64,
     },
-    /// The machine did not boot.
+    /// The machine failed to boot.
     #[error("the machine {} from the first {boot_events} events", boot_failure(*kind))]
     Boot {
         /// Number of events that boot the machine.
@@ -85,7 +85,7 @@ pub enum ReplayFailure<M: Error + 'static> {
     /// The hash of the state after an event differs from the one in the log.
     #[error("{0}")]
     Diverged(Divergence),
-    /// The machine did not return its state.
+    /// The machine failed to serialize its state.
     #[error("the machine did not return its state after event {number}, so the state is not saved")]
     Save {
         /// The last event that the state includes.

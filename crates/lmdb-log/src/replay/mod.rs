@@ -1,4 +1,4 @@
-//! A log drives a state machine.
+//! Replays a log into a state machine.
 
 pub(crate) mod driver;
 pub(crate) mod error;

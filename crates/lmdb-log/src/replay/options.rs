@@ -21,10 +21,10 @@ pub struct ReplayOptions {
     /// Whether the replay continues if the hash of the state after an event differs from the one in the log. Default:
     /// [`OnDivergence::Stop`], which ends the replay.
     pub on_divergence: OnDivergence,
-    /// How the machine frees memory if an event runs out of it, before the event is applied again. Default:
+    /// How the machine frees memory before it retries an event that ran out of memory. Default:
     /// [`Reclaim::Quick`].
     pub reclaim: Reclaim,
-    /// Maximum number of times to apply one event if memory runs out. Default: 3. A value of 0 counts as 1.
+    /// Maximum number of attempts to apply one event if memory runs out. Default: 3. A value of 0 counts as 1.
     pub attempts_max: u32,
     /// Number of events between two snapshots. Default: `None`, one snapshot at the end of the replay. A value of 0
     /// counts as 1. Without a [`SnapshotStore`](crate::SnapshotStore), no snapshot is saved.
@@ -46,8 +46,8 @@ pub struct StoredValue<'a> {
 /// Whether the replay continues if the hash of the state after an event differs from the one in the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnDivergence {
-    /// End the replay with [`ReplayFailure::Diverged`](crate::ReplayFailure::Diverged). If the machine can undo the
-    /// event, it then has the state before the event.
+    /// End the replay with [`ReplayFailure::Diverged`](crate::ReplayFailure::Diverged). If the machine can
+    /// undo the event, it returns to the state before the event.
     #[default]
     Stop,
     /// Continue from the machine's own state. The report counts the event, and the observer is notified.
@@ -100,14 +100,15 @@ impl ReplayOptions {
         self
     }
 
-    /// Sets how the machine frees memory if an event runs out of it. Default: [`Reclaim::Quick`].
+    /// Sets how the machine frees memory before it retries an event that ran out of memory. Default:
+    /// [`Reclaim::Quick`].
     #[must_use]
     pub fn reclaim(mut self, effort: Reclaim) -> Self {
         self.reclaim = effort;
         self
     }
 
-    /// Sets the maximum number of times to apply one event if memory runs out. Default: 3.
+    /// Sets the maximum number of attempts to apply one event if memory runs out. Default: 3.
     #[must_use]
     pub fn attempts_max(mut self, count: u32) -> Self {
         self.attempts_max = count;

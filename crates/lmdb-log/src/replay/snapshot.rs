@@ -23,7 +23,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::durable;
 
-/// An id of a log, chosen by the caller. A [`SnapshotStore`] refuses snapshots that were saved with another id.
+/// An id of a log, chosen by the caller. A [`SnapshotStore`] rejects snapshots that were saved with another
+/// id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogTag(pub [u8; 16]);
 
@@ -39,7 +40,7 @@ pub struct SnapshotStore {
 pub struct Snapshot {
     /// The last event that the state includes.
     pub number: u64,
-    /// The hash of the state, if the machine has one.
+    /// The hash of the state, if the machine computes one.
     pub state_hash: Option<u64>,
     /// The state, as [`StateMachine::snapshot`](crate::StateMachine::snapshot) returned it.
     pub state: Vec<u8>,
@@ -48,7 +49,7 @@ pub struct Snapshot {
 /// The result of loading a snapshot from a store.
 #[derive(Debug, Default)]
 pub struct Loaded {
-    /// The newest sound snapshot whose last event is at most the requested one, or `None` if there is none.
+    /// The newest valid snapshot whose last event is at most the requested one, or `None` if there is none.
     pub snapshot: Option<Snapshot>,
     /// One error per corrupt snapshot, which was skipped.
     pub damaged: Vec<SnapshotError>,
@@ -65,7 +66,8 @@ impl SnapshotStore {
         &self.dir
     }
 
-    /// Loads the newest sound snapshot whose last event is at most `number_max`. It is durable on return.
+    /// Loads the newest valid snapshot whose last event is at most `number_max`. The snapshot is durable on
+    /// return.
     ///
     /// A corrupt snapshot is skipped and reported in the result.
     ///
@@ -97,8 +99,8 @@ impl SnapshotStore {
         Ok(loaded)
     }
 
-    /// Saves a state, and returns the path of its file. The file is durable on return. Of the earlier snapshots, only
-    /// the newest sound one is kept.
+    /// Saves a state, and returns the path of its file. The file is durable on return. Of the earlier
+    /// snapshots, only the newest valid one is kept.
     ///
     /// # Errors
     ///
@@ -257,7 +259,7 @@ pub enum SnapshotError {
         /// The error of the operating system.
         source: io::Error,
     },
-    /// A file is corrupt. The other snapshot may be sound.
+    /// A file is corrupt. The other snapshot may be valid.
     #[error("{}: {problem}", path.display())]
     Damaged {
         /// The file.
@@ -298,7 +300,8 @@ pub enum SnapshotProblem {
     /// The checksum of the header is wrong.
     #[error("the header is corrupt, or the file is not a snapshot")]
     Header,
-    /// No release writes this version. A newer one is a [`SnapshotError::NewerVersion`].
+    /// The version field is invalid: no release writes this version. A file of a newer release causes
+    /// [`SnapshotError::NewerVersion`].
     #[error("the snapshot has the invalid version {found}")]
     Version {
         /// The format version of the file.

@@ -4,10 +4,10 @@ use std::error::Error;
 
 /// A state that changes only by applying the events of a log.
 ///
-/// A state machine must be deterministic: equal events applied to equal states give equal states. To check this, a
-/// replay compares the state's hash with the one in the log.
+/// A state machine must be deterministic: equal events applied to equal states produce equal states. To check
+/// this, a replay compares the state's hash with the one in the log.
 pub trait StateMachine {
-    /// The error that the machine returns if it refuses an event or a state.
+    /// The error that the machine returns if it rejects an event or a state.
     type Error: Error + 'static;
 
     /// Creates the first state from the first events of the log. `payloads` are those of events 1, 2 and so on.
@@ -31,7 +31,8 @@ pub trait StateMachine {
     /// it may be saved.
     fn apply(&mut self, number: u64, payload: &[u8]) -> Result<(), Self::Error>;
 
-    /// A hash of the whole state. The default implementation returns `None`: the machine has no hash.
+    /// A hash of the whole state. The default implementation returns `None`, which means that the machine
+    /// computes no hash.
     ///
     /// After each event, a replay compares this hash with the one in the log, if there is one. After
     /// [`restore`](Self::restore), the replay compares it with the hash that was saved with the state.
@@ -50,7 +51,7 @@ pub trait StateMachine {
     ///
     /// # Errors
     ///
-    /// The machine's error, if it refuses the bytes. Its state is then not used.
+    /// The machine's error, if it rejects the bytes. Its state is then not used.
     fn restore(&mut self, number: u64, state: &[u8]) -> Result<(), Self::Error>;
 
     /// Undoes the last [`apply`](Self::apply) and returns `true`, or returns `false` if the machine cannot undo an
@@ -90,11 +91,11 @@ pub enum FailureKind {
     Memory,
     /// The event took longer than its time limit.
     Deadline,
-    /// A user or a signal asked to stop.
+    /// A user or a signal interrupted the event.
     Interrupt,
     /// The machine cannot decode the event: the log is corrupt.
     Unreadable,
-    /// The machine is gone, for example because its process ended.
+    /// The machine and its state are lost, for example because its process exited.
     Lost,
 }
 

@@ -15,8 +15,8 @@ pub struct Event<'a> {
 
 /// Reads the events of one table, oldest first. The numbers of the events ascend, but may have gaps.
 ///
-/// Memory use does not depend on the size of the table: the reader keeps one value and a few pages. After an error, the
-/// reader does not move, and the next call tries the same step again.
+/// Memory use does not depend on the size of the table: the reader keeps one value and a few pages. After an
+/// error, the reader does not advance, and the next call tries the same step again.
 #[derive(Debug)]
 pub struct Events<R: ?Sized = std::fs::File> {
     cursor: Cursor<R>,
@@ -39,8 +39,9 @@ impl<R: ReadAt + ?Sized> Events<R> {
         (self.next, self.step) = (number, 1);
     }
 
-    /// Continues after `error`, an error of [`Self::next_event`]: moves past the events that cannot be read, and
-    /// returns `true`. Returns `false`, and does not move, if the table does not show where to continue.
+    /// Continues after `error`, an error of [`Self::next_event`]: moves past the events that cannot be read,
+    /// and returns `true`. Returns `false`, and does not advance, if the position at which to continue cannot
+    /// be determined.
     ///
     /// The range that is skipped can contain intact events. [`page_scan`](crate::page_scan) finds them.
     pub fn skip_damage(&mut self, error: &ReadError) -> bool {
@@ -62,8 +63,8 @@ impl<R: ReadAt + ?Sized> Events<R> {
         true
     }
 
-    /// The numbers of the first and the last event, or `None` if the table has no events. Reads only the pages on the
-    /// way to these two events.
+    /// The numbers of the first and the last event, or `None` if the table is empty. Reads only the pages on
+    /// the paths to these two events.
     ///
     /// Afterwards, the reader is at the first event.
     ///
@@ -82,7 +83,7 @@ impl<R: ReadAt + ?Sized> Events<R> {
     ///
     /// # Errors
     ///
-    /// [`ReadError`]. If a page is corrupt, the error names the lost events. To continue after them, call
+    /// [`ReadError`]. If a page is corrupt, the error lists the lost events. To continue after them, call
     /// [`Self::skip_damage`].
     #[inline]
     pub fn next_event(&mut self) -> Result<Option<Event<'_>>, ReadError> {
