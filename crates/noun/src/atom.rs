@@ -56,9 +56,9 @@ impl Atom {
         Self::from_le_bytes(&number.to_le_bytes())
     }
 
-    /// Creates an atom from a text. The first byte of the text is the lowest byte of the number.
+    /// Creates an atom from a text. The first byte of the text is the least significant byte of the number.
     ///
-    /// An atom has no trailing zero bytes, so NUL characters at the end of the text are lost.
+    /// An atom stores no trailing zero bytes, so NUL characters at the end of the text are lost.
     pub fn from_cord(text: &str) -> Self {
         Self::from_le_bytes(text.as_bytes())
     }
@@ -99,12 +99,13 @@ impl Atom {
         Some(u128::from_le_bytes(number))
     }
 
-    /// The atom's bytes as text, or `None` if they are not UTF-8. The lowest byte of the number is the first byte.
+    /// The atom's bytes as text, or `None` if they are not UTF-8. The least significant byte of the number is
+    /// the first byte.
     pub fn to_cord(&self) -> Option<String> {
         String::from_utf8(self.as_le_bytes().to_vec()).ok()
     }
 
-    /// The bytes in little-endian order, without trailing zero bytes. The atom 0 has no bytes.
+    /// The bytes in little-endian order, without trailing zero bytes. For the atom 0, the result is empty.
     pub fn as_le_bytes(&self) -> LeBytes<'_> {
         LeBytes(match &self.0 {
             Repr::Direct(number) => Bytes::Direct {

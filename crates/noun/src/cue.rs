@@ -23,7 +23,7 @@ impl Noun {
     ///
     /// # Errors
     ///
-    /// [`CueError`], with the bit at which decoding stopped. All memory that decoding used is freed.
+    /// [`CueError`], with the bit offset at which decoding stopped. All memory that decoding used is freed.
     pub fn cue_within(bytes: &[u8], limits: &CueLimits) -> Result<Self, CueError> {
         // Most jams are small. Their tables then never grow, and fit the allocator's thread cache.
         let has_room = limits.memory_bytes_max >= TABLE_LIMIT_BYTES_MIN;
@@ -81,31 +81,31 @@ pub enum CueError {
     /// The jam ends inside the noun. The bytes were truncated, or are not a jam.
     #[error("the jam ends inside the atom or cell that starts at bit {bit}")]
     UnexpectedEnd {
-        /// The bit of the jam at which the incomplete atom or cell starts.
+        /// The bit offset at which the incomplete atom or cell starts.
         bit: u64,
     },
-    /// The length of a number has more than 64 bits.
+    /// The length prefix of a number needs more than 64 bits.
     #[error("the number at bit {bit} is impossibly long: its length alone has {length_bits} bits")]
     LengthTooLong {
-        /// The bit of the jam at which the number starts.
+        /// The bit offset at which the number starts.
         bit: u64,
         /// Number of bits in which the length is encoded.
         length_bits: u64,
     },
-    /// A reference does not lead to the start of a noun.
+    /// A back-reference does not point to the start of a noun.
     #[error("the reference at bit {bit} leads to bit {to}, where no noun begins")]
     BadReference {
-        /// The bit of the jam at which the reference starts.
+        /// The bit offset at which the back-reference starts.
         bit: u64,
-        /// The bit to which the reference leads.
+        /// The bit offset to which the back-reference points.
         to: u64,
     },
-    /// A reference leads to a cell that contains it.
+    /// A back-reference points to a cell that contains the reference.
     #[error("the reference at bit {bit} leads to bit {to}, to a cell that contains this reference")]
     CircularReference {
-        /// The bit of the jam at which the reference starts.
+        /// The bit offset at which the back-reference starts.
         bit: u64,
-        /// The bit to which the reference leads.
+        /// The bit offset to which the back-reference points.
         to: u64,
     },
     /// Decoding needs more memory than [`CueLimits::memory_bytes_max`]. If the source is trusted, raise the limit.
@@ -113,7 +113,7 @@ pub enum CueError {
         "at bit {bit}, decoding exceeded the limit of {memory_bytes_max} bytes of memory: if the source is trusted, raise the limit"
     )]
     MemoryLimit {
-        /// The bit of the jam at which decoding stopped.
+        /// The bit offset at which decoding stopped.
         bit: u64,
         /// The limit that was exceeded, in bytes.
         memory_bytes_max: usize,

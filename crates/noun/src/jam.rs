@@ -7,11 +7,11 @@ use crate::noun::Noun;
 use crate::table::{Table, spread};
 
 impl Noun {
-    /// Encodes the noun as bytes, in the canonical form of Hoon's `jam`: equal nouns give equal bytes.
+    /// Encodes the noun as bytes, in the canonical form of Hoon's `jam`: equal nouns produce equal bytes.
     ///
-    /// If a part repeats by structure, its later copies are references to the first one, unless the part is an atom
-    /// that is not longer than the reference. The last byte is never 0. Time and memory are proportional to the cells
-    /// in memory, not to the size of the noun when it is written out.
+    /// If structurally equal subtrees repeat, the later copies are encoded as back-references to the first
+    /// one. An atom is repeated instead if it is no longer than the reference. The last byte is never 0. Time
+    /// and memory are proportional to the cells in memory, not to the size of the fully expanded tree.
     ///
     /// ```
     /// use samestep_noun::Noun;

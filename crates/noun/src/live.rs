@@ -25,8 +25,8 @@ pub fn live_bytes() -> usize {
 
 /// Heap memory of `nouns`, in bytes. Shared parts count once.
 ///
-/// The result equals the increase of [`live_bytes`] when these nouns were created. If [`live_bytes`] is larger, the
-/// thread has other nouns, too.
+/// The result equals the increase of [`live_bytes`] when these nouns were created. If [`live_bytes`] is
+/// larger, the thread holds other nouns, too.
 pub fn reachable_bytes<'a>(nouns: impl IntoIterator<Item = &'a Noun>) -> usize {
     let mut seen = BTreeSet::new();
     let mut pending: Vec<&Noun> = nouns.into_iter().collect();

@@ -36,7 +36,7 @@ impl Noun {
         Self::Cell(Cell::new(head, tail))
     }
 
-    /// Creates an atom from a text. The first byte of the text is the lowest byte of the number.
+    /// Creates an atom from a text. The first byte of the text is the least significant byte of the number.
     pub fn cord(text: &str) -> Self {
         Self::Atom(Atom::from_cord(text))
     }
@@ -116,13 +116,13 @@ impl Noun {
         Some(parts)
     }
 
-    /// Iterates over the items of a list, up to the atom at its end. An atom has no items.
+    /// Iterates over the items of a list, up to the atom at its end. For an atom, the iterator is empty.
     pub fn items(&self) -> Items<'_> {
         Items { rest: self }
     }
 
-    /// The part of the noun at `axis`. Axis 1 is the noun itself. If a part is at axis n, its head is at axis 2n, and
-    /// its tail at axis 2n + 1.
+    /// The subtree at `axis`, which is a tree address. Axis 1 is the noun itself. If a subtree is at axis n,
+    /// its head is at axis 2n, and its tail at axis 2n + 1.
     ///
     /// Returns `None` if `axis` is 0 or leads into an atom.
     pub fn at(&self, axis: u64) -> Option<&Self> {

@@ -3,7 +3,8 @@
 use crate::bits::BitReader;
 use crate::cue::{CueLimits, MEMORY_PER_JAM_BYTE_MAX};
 
-/// Checks many jams of tuples, several times as fast as [`Noun::cue`](crate::Noun::cue), because it builds no noun.
+/// Validates the jams of tuples without building nouns, which is several times as fast as
+/// [`Noun::cue`](crate::Noun::cue).
 ///
 /// ```
 /// use samestep_noun::{Noun, Skimmer};
@@ -22,8 +23,9 @@ pub struct Skimmer {
 impl Skimmer {
     /// Returns the first item of a tuple with at least `items` items, if that is an atom of at most 128 bits.
     ///
-    /// `Some` proves that [`Noun::cue`](crate::Noun::cue) accepts the jam. `None` proves nothing, so call `cue` then: the jam
-    /// may be corrupt, have another form, be longer than 1 MiB, or have a reference as a tail of the tuple.
+    /// `Some` proves that [`Noun::cue`](crate::Noun::cue) accepts the jam. `None` proves nothing, so call
+    /// `cue` then: the jam may be corrupt, encode another shape, be longer than 1 MiB, or use a
+    /// back-reference as a tail of the tuple.
     pub fn first_of_tuple(&mut self, jam: &[u8], items: usize) -> Option<u128> {
         if jam.len() > JAM_BYTES_MAX {
             return None;

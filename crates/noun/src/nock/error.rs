@@ -2,11 +2,11 @@
 
 use crate::nock::trace::TraceReport;
 
-/// Why an evaluation has no value.
+/// The reason why an evaluation produced no value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NockError {
-    /// The formula has no value on this subject. Another run would crash too.
+    /// The formula crashes on this subject. The crash is deterministic, so another run would crash too.
     #[error("crash: {reason}{trace}")]
     Crash {
         /// Why the formula crashed.
@@ -70,7 +70,7 @@ pub enum CrashReason {
         /// The opcode, as text.
         opcode: String,
     },
-    /// A formula has too few parts, or an atom where a cell is required.
+    /// A formula lacks required operands, or contains an atom where a cell is required.
     #[error("a formula with opcode {opcode} has too few parts, or an atom in place of a cell")]
     MalformedFormula {
         /// The opcode of the formula.
@@ -79,7 +79,7 @@ pub enum CrashReason {
     /// An axis is invalid: it is 0 or a cell.
     #[error("an axis is 0 or a cell, but must be an atom of at least 1")]
     BadAxis,
-    /// The noun has no part at an axis, because the way to it leads into an atom.
+    /// An axis does not exist in the noun, because its path leads into an atom.
     #[error("axis {axis} leads into an atom")]
     NoSuchAxis {
         /// The axis, as text.
