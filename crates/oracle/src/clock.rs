@@ -6,8 +6,9 @@ use std::time::Duration;
 /// Sets the clock for the times that an [`Explanation`](crate::Explanation) shows. `clock` returns the time since the
 /// run began, or `None` if there is no run on this thread.
 ///
-/// A process has one clock: only the first one that is set counts. Without a clock, explanations show no times. The
-/// clock does not affect verdicts, because a history orders its calls as they were reported.
+/// The clock is process-wide, and only the first call of this function takes effect. Without a clock,
+/// explanations show no times. The clock does not affect verdicts, because a history orders its calls as they
+/// were reported.
 pub fn set_clock(clock: fn() -> Option<Duration>) {
     CLOCK.get_or_init(|| clock);
 }

@@ -93,9 +93,9 @@ impl<S: Specification> History<S> {
     /// must contain all calls that returned, and may contain others. Each call must come after all calls that had
     /// returned before it began.
     ///
-    /// A [`Register`] to which no value is written twice is checked in O(n log n) time. The empty register counts as
-    /// written. Other histories need a search, whose time can grow exponentially with the number of concurrent calls.
-    /// In rare cases, so does a compare-and-set with a mismatch.
+    /// A [`Register`] to which no value is written twice is checked in O(n log n) time. The initial empty
+    /// state counts as one written value. Other histories need a search, whose time can grow exponentially
+    /// with the number of concurrent calls. In rare cases, so does a compare-and-set with a mismatch.
     ///
     /// Returns [`Verdict::Undecided`] after ten million steps of the search.
     pub fn check(&self) -> Verdict<S> {
@@ -112,7 +112,7 @@ impl<S: Specification> History<S> {
         self.shared.borrow().calls.len()
     }
 
-    /// Whether the history has no calls.
+    /// Whether the history is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -266,8 +266,8 @@ impl fmt::Display for Seconds {
 /// Records the calls of all clients to a store of keys and values, and checks whether the store is linearizable. Clones
 /// share one history, on one thread.
 ///
-/// Each key is a separate register, and its history is checked alone. That is enough: a history is linearizable if and
-/// only if the history of each object is (Herlihy and Wing, theorem 1).
+/// Each key is a separate register, and its history is checked independently. That is sufficient: a history
+/// is linearizable if and only if the history of each object is (Herlihy and Wing, theorem 1).
 ///
 /// ```
 /// use samestep_oracle::{KvHistory, RegisterOutcome};
@@ -312,8 +312,9 @@ impl<K: Clone + Ord, V: Clone + Ord + fmt::Debug> KvHistory<K, V> {
     /// Checks the history of each key. Returns a key whose history is not linearizable, or else the first undecided
     /// one, with the verdict on it. Returns `None` if all histories are linearizable.
     ///
-    /// The keys take turns with growing limits, so a long search does not delay a violation of another key. Among
-    /// violations that are found within the same limit, the first key is returned.
+    /// The keys are searched round-robin with increasing step limits, so a long search on one key does not
+    /// delay the report of a violation on another. Among violations that are found within the same limit, the
+    /// first key is returned.
     pub fn check(&self) -> Option<(K, Verdict<Register<V>>)> {
         let keys = self.keys.borrow();
         let (index, verdict) = check_all(&keys.values().collect::<Vec<_>>(), STEPS_MAX)?;

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`Registers`], [`Set`], [`Log`], [`Transactions`], [`Bank`], [`Queue`], [`Sessions`], [`Leases`] | a [`Recording`] of calls, each as a [`Checker`] |
 //! | [`jepsen`] | nothing; it reads and writes a recording as JSON lines |
-//! | [`History`] | that one object is linearizable, by its [`Specification`] |
+//! | [`History`] | that one object is linearizable with respect to its [`Specification`] |
 //! | [`KvHistory`] | that a key-value store is linearizable |
 //! | [`LogAgreement`] | that replicas commit the same entries |
 //! | [`ReplicaHashes`] | that replicas have the same state after the same entry |

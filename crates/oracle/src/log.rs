@@ -56,7 +56,7 @@ pub enum LogDisagreement<E: fmt::Debug> {
     Lost {
         /// The replica that restarted.
         replica: String,
-        /// Number of entries that the replica has after the restart.
+        /// Number of entries that the replica holds after the restart.
         found: u64,
         /// Number of entries that the replica had committed before the restart.
         expected: u64,
@@ -64,7 +64,7 @@ pub enum LogDisagreement<E: fmt::Debug> {
 }
 
 impl<E: Clone + PartialEq + fmt::Debug> LogAgreement<E> {
-    /// Starts with a log without committed entries.
+    /// Creates a checker for a log without committed entries.
     pub const fn new() -> Self {
         Self { agreed: Vec::new(), replicas: BTreeMap::new() }
     }
@@ -100,8 +100,9 @@ impl<E: Clone + PartialEq + fmt::Debug> LogAgreement<E> {
         Ok(())
     }
 
-    /// Checks that `replica` lost no committed entries in a restart. `length` is the number of committed entries that
-    /// it has now. If some of them were not passed to [`Self::committed`] before the restart, pass them now, in order.
+    /// Checks that `replica` lost no committed entries in a restart. `length` is the number of committed
+    /// entries that it holds now. If some of them were not passed to [`Self::committed`] before the restart,
+    /// pass them now, in order.
     ///
     /// # Errors
     ///

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::clock::now;
 use crate::history::{CallId, Times};
 
-/// The end of a call, as its client saw it. This enum is exhaustive.
+/// The result of a call, as its client observed it. This enum is exhaustive.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Answer<T> {
     /// The call took effect, with this outcome.
@@ -17,10 +17,11 @@ pub enum Answer<T> {
     Unknown,
 }
 
-/// The calls of all clients, in the order of their invocations and answers. `O` is an operation, and `T` its outcome.
+/// The calls of all clients, in the order of their invocations and responses. `O` is an operation, and `T`
+/// its outcome.
 ///
-/// Record the invocation before the client sends its request, and the answer after the client has it. Threads can
-/// share a recording through a mutex.
+/// Record the invocation before the client sends its request, and the result after the client receives the
+/// response. Threads can share a recording through a mutex.
 #[derive(Clone, Debug)]
 pub struct Recording<O, T> {
     calls: Vec<RecordedCall<O, T>>,
@@ -59,11 +60,11 @@ impl<O, T> Recording<O, T> {
         self.invoke_at(client, operation, now())
     }
 
-    /// Records the end of `call`.
+    /// Records the result of `call`.
     ///
     /// # Panics
     ///
-    /// If the call has an answer already, or is not of this recording.
+    /// If a result was already recorded for the call, or if the call does not belong to this recording.
     pub fn answer(&mut self, call: CallId, answer: Answer<T>) {
         self.answer_at(call, answer, now());
     }
@@ -129,7 +130,7 @@ impl<O, T> RecordedCall<O, T> {
         &self.operation
     }
 
-    /// The answer. It is [`Answer::Unknown`] while the call is open.
+    /// The result of the call. It is [`Answer::Unknown`] while the call is in flight.
     pub fn answer(&self) -> &Answer<T> {
         &self.answer
     }

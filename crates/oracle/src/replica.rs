@@ -39,12 +39,13 @@ pub struct ReplicaDivergence {
 }
 
 impl ReplicaHashes {
-    /// Starts without any reported hash.
+    /// Creates a checker without any reported hash.
     pub const fn new() -> Self {
         Self { by_index: BTreeMap::new() }
     }
 
-    /// Records that the state of `replica` has this `hash` after entry `index`. [`state_hash`] computes such a hash.
+    /// Records `hash` as the hash of the state of `replica` after entry `index`. [`state_hash`] computes such
+    /// a hash.
     ///
     /// # Errors
     ///

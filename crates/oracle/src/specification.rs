@@ -3,8 +3,8 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Describes how an object behaves if its operations run one after the other. A [`History`](crate::History) compares
-/// the outcomes of concurrent calls with this behaviour.
+/// The sequential specification of an object: its behaviour if its operations run one at a time. A
+/// [`History`](crate::History) compares the outcomes of concurrent calls with this behaviour.
 pub trait Specification {
     /// State of the object. Equal states behave alike.
     type State: Clone + Ord + fmt::Debug;
@@ -46,13 +46,13 @@ pub trait Specification {
 pub enum Access<V> {
     /// The call neither changes nor observes the value.
     Nothing,
-    /// The register has this value.
+    /// The register holds this value.
     Read(V),
-    /// The register does not have this value.
+    /// The register does not hold this value.
     Mismatch(V),
-    /// The register gets this value.
+    /// The register is set to this value.
     Write(V),
-    /// The register has the first value, and gets the second one, which differs.
+    /// The register holds the first value, and is set to the second one, which differs.
     Swap(V, V),
 }
 
@@ -61,7 +61,7 @@ pub enum Access<V> {
 pub struct Register<V>(PhantomData<fn() -> V>);
 
 impl<V> Register<V> {
-    /// Creates the specification of a register that is empty at first.
+    /// Creates the specification of a register that is initially empty.
     pub const fn new() -> Self {
         Self(PhantomData)
     }

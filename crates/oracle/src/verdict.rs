@@ -11,7 +11,7 @@ use crate::specification::Specification;
 pub enum Verdict<S: Specification> {
     /// The history is linearizable: its outcomes are possible if the calls take effect one after the other.
     Linearizable,
-    /// The history is not linearizable. The explanation has only the calls that matter.
+    /// The history is not linearizable. The explanation contains only the relevant calls.
     Violation(Box<Explanation<S>>),
     /// The search reached its limit without a result. Fewer concurrent calls, and fewer calls without an outcome, make
     /// the search shorter.
@@ -49,8 +49,8 @@ impl<S: Specification> Verdict<S> {
     }
 }
 
-/// Shows why a history is not linearizable: no order of [`Self::calls`] gives the outcomes that were recorded. Calls
-/// that do not matter for this are omitted, as far as the limit of search steps permits.
+/// Shows why a history is not linearizable: no order of [`Self::calls`] produces the outcomes that were
+/// recorded. Calls that do not matter for this are omitted, as far as the limit of search steps permits.
 pub struct Explanation<S: Specification> {
     states_before: Vec<S::State>,
     calls: Vec<Call<S>>,

@@ -4,14 +4,14 @@ use std::fmt;
 
 use crate::history::CallId;
 
-/// A [`Checker`](crate::Checker) does not pass a recording.
+/// The reason why a recording did not pass a [`Checker`](crate::Checker).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CheckError {
-    /// The system broke its guarantee. There is one example of each anomaly, and the gravest comes first.
+    /// The system violated its guarantee. The list contains one example of each anomaly, most severe first.
     #[error("{}", .0.iter().map(Violation::to_string).collect::<Vec<_>>().join("\n"))]
     Violated(Vec<Violation>),
-    /// There is no violation, but the recording lacks the confirmed writes or reads that could show one.
+    /// There is no violation, but the recording lacks the confirmed writes or reads that could reveal one.
     #[error("the check is incomplete: {reason}")]
     Incomplete {
         /// The missing calls, and the next step.
@@ -26,7 +26,8 @@ pub enum CheckError {
         /// The limit of search steps.
         steps_max: u64,
     },
-    /// The test is wrong, not the system: it used a value twice, or answered with the outcome of another operation.
+    /// The test is wrong, not the system: it used a value twice, or recorded an outcome that belongs to
+    /// another kind of operation.
     #[error("call {call} cannot be checked: {reason}")]
     Malformed {
         /// The first such call.
@@ -37,7 +38,7 @@ pub enum CheckError {
 }
 
 impl CheckError {
-    /// The anomalies that were found, the gravest first. Empty unless this is [`Self::Violated`].
+    /// The anomalies that were found, most severe first. Empty unless this is [`Self::Violated`].
     pub fn anomalies(&self) -> Vec<Anomaly> {
         match self {
             Self::Violated(violations) => violations.iter().map(|violation| violation.anomaly).collect(),
@@ -46,16 +47,17 @@ impl CheckError {
     }
 }
 
-/// An example of an anomaly. It displays as a line with the broken guarantee, and the few calls that show it.
+/// An example of an anomaly. Its `Display` output states the violated guarantee, followed by the few calls
+/// that demonstrate the violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Violation {
     /// The class of the violation.
     pub anomaly: Anomaly,
-    /// The start of the message, such as `confirmed adds are lost`. It has no ids or values, so it can group failures.
-    /// It is `None` for [`Anomaly::NotLinearizable`], whose message begins with a key.
+    /// The start of the message, such as `confirmed adds are lost`. It contains no ids or values, so you can
+    /// group failures by it. It is `None` for [`Anomaly::NotLinearizable`], whose message begins with a key.
     pub kind: Option<&'static str>,
-    /// The calls that show it.
+    /// The calls that demonstrate the violation.
     pub calls: Vec<CallId>,
     pub(crate) explanation: String,
 }
@@ -70,23 +72,26 @@ impl fmt::Display for Violation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Anomaly {
-    /// No order of the calls to a register respects real time and gives their outcomes.
+    /// No order of the calls to a register respects real time and explains their outcomes.
     NotLinearizable,
     /// A confirmed or observed value is missing in the last read or drain.
     Lost,
     /// An element is present after its removal.
     Resurrected,
-    /// A read misses a change that was confirmed before the read began. A later read has the change.
+    /// A read misses a change that was confirmed before the read began. A later read includes the change.
     ///
-    /// In a session, a read has an older value than an earlier call. Under a lease, a write has an outdated token.
+    /// In a session, a read returns an older value than an earlier call saw or wrote. Under a lease, a write
+    /// uses a stale token.
     Stale,
-    /// A read has a value that no call wrote, or that only a refused call wrote.
+    /// A read returns a value that no call wrote, or that only a refused call wrote.
     ///
-    /// In a queue, this includes an ack without a delivery. Under a lease, a write has a token without a grant.
+    /// In a queue, this includes an ack without a delivery. Under a lease, it includes a write with a token
+    /// that was never granted.
     Invented,
     /// A value that was written once is present twice, or a token is granted twice.
     Duplicated,
-    /// The order of two records contradicts the order of their appends, or that of two tokens the order of their grants.
+    /// The order of two records contradicts the order of their appends, or the order of two tokens
+    /// contradicts the order of their grants.
     Reordered,
     /// Two calls saw different values at one position of a log or a list, or sessions saw writes in different orders.
     Divergent,
@@ -110,14 +115,14 @@ pub enum Anomaly {
     GNonadjacent,
     /// Write skew: a cycle with adjacent anti-dependencies.
     G2,
-    /// [`Self::G0`], in a cycle that needs the order of real time.
+    /// [`Self::G0`], in a cycle that includes a real-time dependency.
     G0Realtime,
-    /// [`Self::G1c`], in a cycle that needs the order of real time.
+    /// [`Self::G1c`], in a cycle that includes a real-time dependency.
     G1cRealtime,
-    /// [`Self::GSingle`], in a cycle that needs the order of real time. A stale read is an example.
+    /// [`Self::GSingle`], in a cycle that includes a real-time dependency. A stale read is an example.
     GSingleRealtime,
-    /// [`Self::GNonadjacent`], in a cycle that needs the order of real time.
+    /// [`Self::GNonadjacent`], in a cycle that includes a real-time dependency.
     GNonadjacentRealtime,
-    /// [`Self::G2`], in a cycle that needs the order of real time.
+    /// [`Self::G2`], in a cycle that includes a real-time dependency.
     G2Realtime,
 }

@@ -16,13 +16,14 @@ use std::fmt;
 use self::error::CheckError;
 use crate::recording::Recording;
 
-/// Decides whether the calls of clients keep a guarantee.
+/// Decides whether a recording of client calls satisfies a consistency guarantee.
 pub trait Checker {
     /// An operation with its arguments.
     type Operation: Clone + fmt::Debug;
-    /// The result of an operation that is done.
+    /// The result of a completed operation.
     type Outcome: Clone + fmt::Debug;
 
-    /// Returns `Ok` only if the calls keep the guarantee, and enough of them are confirmed to show it.
+    /// Returns `Ok` only if the calls satisfy the guarantee, and enough of them are confirmed to make the
+    /// check meaningful.
     fn check(&self, recording: &Recording<Self::Operation, Self::Outcome>) -> Result<(), CheckError>;
 }

@@ -2,7 +2,7 @@
 
 use std::io;
 
-/// A history cannot be [read](super::read). Lines count from 1.
+/// The reason why a history cannot be [read](super::read). Lines count from 1.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
@@ -14,7 +14,7 @@ pub enum ReadError {
         /// The error of the input.
         source: io::Error,
     },
-    /// An event breaks the [format](super).
+    /// An event violates the [format](super).
     #[error("line {line}: {reason}")]
     Malformed {
         /// The line on which the event begins.

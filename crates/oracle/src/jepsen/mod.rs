@@ -19,20 +19,20 @@
 //!
 //! # Events
 //!
-//! Each line is a JSON object with one event. The order of the lines is the order of real time. So write an invocation
-//! before the request is sent, and its completion after the answer has arrived.
+//! Each line is a JSON object with one event. The lines are in real-time order. So write an invocation before
+//! the request is sent, and its completion after the response arrives.
 //!
 //! | Field | Meaning |
 //! |---|---|
-//! | `process` | The client, an integer from 0. It has at most one open call. Events of `"nemesis"` are skipped. |
+//! | `process` | The client, an integer from 0. At most one of its calls may be in flight. Events of `"nemesis"` are skipped. |
 //! | `type` | `"invoke"` starts a call. `"ok"` (done), `"fail"` (no effect) or `"info"` (unknown) completes it. |
 //! | `f`, `value` | The operation; see below. A missing `value` is `null`. |
 //! | `time` | Optional: nanoseconds of one clock, for explanations. It must not contradict the order of the calls. |
 //! | `session` | Optional, in an invocation for [`Sessions`](crate::Sessions): an integer from 0, by default the `process`. With it, a session can outlive a process. |
 //! | `error` | Optional: `"mismatch"` in a failed `cas` states that the register had another value. |
 //!
-//! Other fields, such as `index`, are ignored. A call without a completion is unknown. Blank lines, CRLF and a byte
-//! order mark are accepted. So is one JSON array of all events, with any line breaks.
+//! Other fields, such as `index`, are ignored. The outcome of a call without a completion is unknown. Blank
+//! lines, CRLF and a byte order mark are accepted. So is one JSON array of all events, with any line breaks.
 //!
 //! # Operations
 //!
@@ -59,9 +59,11 @@
 //!
 //! - The key type selects between one register and many. A type of size zero, such as `()`, means one.
 //! - `null` is the value of an empty register. In the result of `"r"`, it is an empty list.
-//! - A failed `cas` without `"mismatch"` is [refused](crate::Answer::Refused): it shows nothing about the register.
+//! - A failed `cas` without `"mismatch"` is [refused](crate::Answer::Refused): it reveals nothing about the
+//!   register.
 //! - An account such as `"7"` is read as an integer, if the account type accepts integers.
-//! - A completion may omit `value` if it has no result. The `value` of `fail` and `info` may also be an error text.
+//! - A completion may omit `value` if the operation returns no result. The `value` of `fail` and `info` may
+//!   also be an error text.
 //! - `remove`, `create`, `ack`, `session`, and the operations of logs and leases are not in Jepsen's own workloads.
 //!
 //! # Limits

@@ -25,7 +25,8 @@ pub fn read<F: Format>(
     read_within::<F>(input, LIMITS, |_, _| {})
 }
 
-/// As [`read`], and passes each invocation and each completion to `locate`: its call, and its line, from 1.
+/// Like [`read`], but also calls `locate` for each invocation and each completion, with the call's id and the
+/// line number, counted from 1.
 pub fn read_with_lines<F: Format>(
     _checker: &F,
     input: impl BufRead,

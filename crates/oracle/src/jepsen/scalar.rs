@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 #[serde(untagged)]
 #[non_exhaustive]
 pub enum Scalar {
-    /// An integer. A history can have those from `i64::MIN` to `u64::MAX`.
+    /// An integer. A history can contain integers from `i64::MIN` to `u64::MAX`.
     Integer(i128),
     /// A string.
     String(String),

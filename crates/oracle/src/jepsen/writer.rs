@@ -9,14 +9,15 @@ use crate::recording::{Answer, RecordedCall, Recording};
 
 /// Writes a recording in the [format](super) of a checker, and flushes `output`.
 ///
-/// A client's first process has the client's number. Jepsen forbids a call of a process after an open or unknown one,
-/// so such a client continues as a new process. A call that is still open has no completion. For
-/// [`Sessions`](crate::Sessions), each event also has its client as `session`.
+/// A client's first process gets the client's number. Jepsen forbids a process to make another call after an
+/// open call or one with an unknown outcome, so such a client continues as a new process. No completion is
+/// written for a call that is still open. For [`Sessions`](crate::Sessions), each event also records its
+/// client as `session`.
 ///
 /// # Errors
 ///
-/// [`io::ErrorKind::InvalidInput`] if a call has the outcome of another operation, or a value that JSON cannot
-/// represent. After any error, `output` may have a part of the history.
+/// [`io::ErrorKind::InvalidInput`] if a call's outcome belongs to another kind of operation, or if JSON
+/// cannot represent a value. After any error, `output` may contain a part of the history.
 pub fn write<F: Format>(
     _checker: &F,
     recording: &Recording<F::Operation, F::Outcome>,

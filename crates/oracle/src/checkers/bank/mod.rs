@@ -11,19 +11,20 @@ use crate::recording::Recording;
 
 /// Checks that transfers between accounts keep the total constant.
 ///
-/// | [`Anomaly`](crate::Anomaly), the gravest first | Meaning |
+/// | [`Anomaly`](crate::Anomaly), most severe first | Meaning |
 /// |---|---|
 /// | `Lost` | A read lacks an account of [`BankOperation::Create`]. |
 /// | `WrongTotal` | The balances of a read do not add up to the total. |
-/// | `Invented` | A read has an account that [`BankOperation::Create`] does not list. |
-/// | `Duplicated` | A read has an account twice. |
-/// | `NegativeBalance` | A read has a balance below zero. |
+/// | `Invented` | A read returns an account that [`BankOperation::Create`] does not list. |
+/// | `Duplicated` | A read returns an account twice. |
+/// | `NegativeBalance` | A read returns a negative balance. |
 ///
-/// A read may be empty if it began before the creation was confirmed or read. Without a creation in the recording, the
-/// accounts exist from the start. The result is [`CheckError::Incomplete`] if no confirmed read begins after a confirmed
-/// transfer, or if over 20 reads with transfers between them all have the same balances.
+/// A read may be empty if it began before the creation was confirmed or read. Without a creation in the
+/// recording, the accounts exist from the start. The result is [`CheckError::Incomplete`] if no confirmed
+/// read begins after a confirmed transfer, or if more than 20 reads, with transfers between them, all return
+/// the same balances.
 ///
-/// Each read is checked alone. So a stale read passes, and so does the loss of a whole transfer. Use
+/// Each read is checked in isolation. So a stale read passes, and so does the loss of a whole transfer. Use
 /// [`Transactions`](crate::Transactions) to find those.
 ///
 /// ```
@@ -49,7 +50,7 @@ pub struct Bank<A = u64> {
 pub enum BankOperation<A = u64> {
     /// Creates the accounts with these balances in one transaction, unless they exist.
     Create(Vec<(A, i64)>),
-    /// Moves an amount in one transaction. The answer is a refusal if `from` has less.
+    /// Moves an amount in one transaction. The call is refused if the balance of `from` is too low.
     Transfer {
         /// The account that pays.
         from: A,

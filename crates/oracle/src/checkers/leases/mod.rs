@@ -9,20 +9,22 @@ use crate::checkers::Checker;
 use crate::checkers::error::CheckError;
 use crate::recording::Recording;
 
-/// Checks that the tokens of each lease rise, and that its resource refuses a write with an outdated token.
+/// Checks that the fencing tokens of each lease increase, and that the guarded resource rejects a write with
+/// a stale token.
 ///
-/// | [`Anomaly`](crate::Anomaly), the gravest first | Meaning |
+/// | [`Anomaly`](crate::Anomaly), most severe first | Meaning |
 /// |---|---|
 /// | `Stale` | A write is confirmed, although a write with a higher token was confirmed before it began. |
-/// | `Duplicated` | Two grants have one token, and do not name the same holder. |
-/// | `Reordered` | A grant has a lower token than one that was confirmed before it began. |
-/// | `Invented` | A write is confirmed before any acquisition began that may have got its token. |
+/// | `Duplicated` | Two grants return the same token, and do not name the same holder. |
+/// | `Reordered` | A grant returns a lower token than a grant that was confirmed before it began. |
+/// | `Invented` | A write is confirmed before the start of every acquisition that could have obtained its token. |
 ///
-/// A lease may expire at any time, so two clients may both believe that they hold it. An old token may write until a newer
-/// one has written. Each lease is checked alone. An acquisition with an unknown outcome may have got any token.
+/// A lease may expire at any time, so two clients may both believe that they hold it. A write with an old
+/// token is valid until a write with a newer token succeeds. Each lease is checked independently. An
+/// acquisition with an unknown outcome may have obtained any token.
 ///
-/// One lease needs a grant after a grant, and a write after a write; otherwise the result is [`CheckError::Incomplete`].
-/// The time is O(n log n) for n calls.
+/// At least one lease needs two successive grants and two successive writes; otherwise the result is
+/// [`CheckError::Incomplete`]. The check takes O(n log n) time for n calls.
 ///
 /// ```
 /// use samestep_oracle::{Anomaly, Answer, Checker, LeaseOperation, LeaseOutcome, Leases, Recording};
@@ -46,14 +48,15 @@ pub struct Leases<N = u64>(PhantomData<fn() -> N>);
 /// An operation on [`Leases`]. `N` is the name of a lease or a holder. This enum is exhaustive.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum LeaseOperation<N = u64> {
-    /// Takes or renews a lease. The answer is a refusal if another client holds it.
+    /// Acquires or renews a lease. The call is refused if another client holds the lease.
     Acquire {
-        /// The lease to take.
+        /// The lease to acquire.
         lease: N,
-        /// A holder with a name may get its token again, as in a renewal. Without one, each grant needs a new token.
+        /// The name of the holder. A named holder may be granted the same token again, as in a renewal.
+        /// Without a name, each grant needs a new token.
         holder: Option<N>,
     },
-    /// Changes the resource that a lease guards. The answer is a refusal if the resource rejects the token.
+    /// Changes the resource that a lease guards. The call is refused if the resource rejects the token.
     Write {
         /// The lease that guards the resource.
         lease: N,

@@ -16,22 +16,22 @@ use crate::recording::Recording;
 
 /// Checks that an append-only log keeps its records in one order.
 ///
-/// | [`Anomaly`](crate::Anomaly), the gravest first | Meaning |
+/// | [`Anomaly`](crate::Anomaly), most severe first | Meaning |
 /// |---|---|
-/// | `Lost` | A read skips a record's offset. Or the last read to cover it lacks a record that existed before. |
+/// | `Lost` | A read skips a record's offset. Or a record existed before the last read that covers its offset, and that read lacks it. |
 /// | `Divergent` | Two calls report different records at one offset. |
-/// | `Invented` | A read has a record whose append is missing, was refused, or began after the read. |
+/// | `Invented` | A read returns a record whose append is missing, was refused, or began after the read. |
 /// | `Duplicated` | A record is at two offsets. |
-/// | `Reordered` | A read's offsets do not ascend from `from`. Or a record precedes one older than its append. |
+/// | `Reordered` | A read's offsets do not ascend from `from`. Or a new record precedes a record that already existed when the new one's append began. |
 /// | `Stale` | A read ends before a record that existed when it began, and a later read covers the record. |
 ///
-/// A record exists once its append is confirmed, or a read returns it or a higher offset. The last read is the
-/// confirmed read that began last. The time is O(n log n) for n calls and returned records.
+/// A record exists once its append is confirmed, or a read returns it or a higher offset. The last read is
+/// the confirmed read that began last. The check takes O(n log n) time for n calls and returned records.
 ///
-/// If appends report their offsets, the check finds a violation exactly if the calls are not linearizable. Otherwise it
-/// reports a loss only if a read covers every offset that the record can have. An append must be confirmed, and each
-/// confirmed record must be in a read that began after its append; otherwise the result is
-/// [`CheckError::Incomplete`]. So end a test with a read from offset 0.
+/// If appends report their offsets, the check finds a violation if and only if the calls are not
+/// linearizable. Otherwise it reports a loss only if a read covers every offset that the record can have. At
+/// least one append must be confirmed, and each confirmed record must be covered by a read that began after
+/// its append; otherwise the result is [`CheckError::Incomplete`]. So end a test with a read from offset 0.
 ///
 /// ```
 /// use samestep_oracle::{Anomaly, Answer, Checker, Log, LogOperation, LogOutcome, Recording};
@@ -74,7 +74,7 @@ pub enum LogOutcome<R = u64> {
 }
 
 impl<R> Log<R> {
-    /// Creates the checker of a log that is empty at first.
+    /// Creates the checker of a log that is initially empty.
     pub const fn new() -> Self {
         Self { allows_stale_reads: false, allows_duplicates: false, record: PhantomData }
     }

@@ -9,21 +9,22 @@ use crate::checkers::Checker;
 use crate::checkers::error::CheckError;
 use crate::recording::Recording;
 
-/// Checks that a queue keeps each element until a consumer has finished it.
+/// Checks that a queue retains each element until a consumer acknowledges it.
 ///
-/// | [`Anomaly`](crate::Anomaly), the gravest first | Meaning |
+/// | [`Anomaly`](crate::Anomaly), most severe first | Meaning |
 /// |---|---|
-/// | `Lost` | An element was confirmed or delivered before the last drain began. It has no ack, no drain has it, and it is not delivered later. |
-/// | `Invented` | A call has an element whose enqueues are missing, were refused, or began after that call. Or an ack is confirmed before any call began that may have delivered its element. |
+/// | `Lost` | An element was confirmed or delivered before the last drain began. It is not acknowledged, no drain returns it, and it is not delivered later. |
+/// | `Invented` | A call returns or acknowledges an element whose enqueues are missing, were refused, or began after that call. Or an ack is confirmed before the start of every call that could have delivered its element. |
 /// | `Duplicated` | Only with [`Self::forbid_duplicates`]. |
 ///
-/// Elements may come in any order and any number of times, and a dequeue may find none at any time. An ack counts
-/// unless it is refused, but it needs a delivery. A dequeue or a drain with an unknown outcome may have delivered any
-/// element. The last drain is the confirmed drain that began last.
+/// Elements may be delivered in any order and any number of times, and a dequeue may return nothing at any
+/// time. An ack counts unless it is refused, but it needs a delivery. A dequeue or a drain with an unknown
+/// outcome may have delivered any element. The last drain is the confirmed drain that began last.
 ///
-/// An enqueue must be confirmed. Each confirmed element needs an ack, a drain that has it, or a drain that begins after
-/// its enqueue. Otherwise the result is [`CheckError::Incomplete`]. It is also incomplete if a drain with an unknown
-/// outcome may have taken the missing elements. The time is O(n log n) for n calls and drained elements.
+/// At least one enqueue must be confirmed. Each confirmed element needs an ack, a drain that returns it, or a
+/// drain that begins after its enqueue. Otherwise the result is [`CheckError::Incomplete`]. It is also
+/// incomplete if a drain with an unknown outcome may have taken the missing elements. The check takes O(n log
+/// n) time for n calls and drained elements.
 ///
 /// ```
 /// use samestep_oracle::{Anomaly, Answer, Checker, Queue, QueueOperation, QueueOutcome, Recording};
@@ -48,13 +49,14 @@ pub struct Queue<E = u64> {
 /// An operation on a [`Queue`]. This enum is exhaustive.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum QueueOperation<E = u64> {
-    /// Offers an element. A further call with the same element is a retry.
+    /// Enqueues an element. A further call with the same element is a retry.
     Enqueue(E),
-    /// Asks for an element to work on.
+    /// Requests an element to process.
     Dequeue,
-    /// Allows the queue to forget an element. Record it only after the work on the element is done.
+    /// Acknowledges an element, so that the queue may delete it. Record this call only after the element is
+    /// fully processed.
     Ack(E),
-    /// Reads or takes all elements without an ack, including those that consumers hold.
+    /// Reads or takes all unacknowledged elements, including those that consumers hold.
     Drain,
 }
 
@@ -70,12 +72,13 @@ pub enum QueueOutcome<E = u64> {
 }
 
 impl<E> Queue<E> {
-    /// Creates the checker of a queue that is empty at first.
+    /// Creates the checker of a queue that is initially empty.
     pub const fn new() -> Self {
         Self { forbids_duplicates: false, element: PhantomData }
     }
 
-    /// Reports an element that is delivered or drained after a confirmed ack, or is twice in one drain.
+    /// Reports an element that is delivered or drained after a confirmed ack, or that occurs twice in one
+    /// drain.
     ///
     /// A redelivery before the ack still passes. If producers retry, the queue must remove their duplicates.
     pub const fn forbid_duplicates(mut self) -> Self {

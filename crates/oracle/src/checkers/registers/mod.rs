@@ -12,9 +12,9 @@ use crate::specification::{Register, RegisterOperation, RegisterOutcome, Specifi
 
 /// Checks that each key of a store is a linearizable register.
 ///
-/// The store is empty at first, and its keys are independent. A refused call has no effect. A call with an unknown
-/// outcome may take effect at any time after its invocation, or never. A confirmed read or compare-and-set must
-/// cover a write of its key; otherwise the result is [`CheckError::Incomplete`].
+/// The store is initially empty, and its keys are independent. A refused call has no effect. A call with an
+/// unknown outcome may take effect at any time after its invocation, or never. At least one confirmed read or
+/// compare-and-set must cover a write to its key; otherwise the result is [`CheckError::Incomplete`].
 ///
 /// If no value is written twice to a key, and none is removed, the check takes O(n log n) time. Other keys need a
 /// search, which returns [`CheckError::Undecided`] after ten million steps. In rare cases, a compare-and-set with a
@@ -42,7 +42,7 @@ pub struct Registers<K = u64, V = u64>(PhantomData<fn() -> (K, V)>);
 type KeyCall<K, V> = RecordedCall<(K, RegisterOperation<V>), RegisterOutcome<V>>;
 
 impl<K, V> Registers<K, V> {
-    /// Creates the checker of a store that is empty at first.
+    /// Creates the checker of a store that is initially empty.
     pub const fn new() -> Self {
         Self(PhantomData)
     }

@@ -13,28 +13,29 @@ use crate::checkers::error::CheckError;
 use crate::recording::Recording;
 use crate::specification::{RegisterOperation, RegisterOutcome};
 
-/// Checks that each client reads its own writes, and that its reads never go back.
+/// Checks two session guarantees: read-your-writes and monotonic reads.
 ///
-/// | [`Anomaly`](crate::Anomaly), the gravest first | Meaning |
+/// | [`Anomaly`](crate::Anomaly), most severe first | Meaning |
 /// |---|---|
-/// | `Invented` | A read has a value whose write is missing, was refused, or began after the read. |
-/// | `Stale` | A read has an older value of a key than its client has written or read before. Or a compare-and-set succeeds on a value that any client had replaced. |
+/// | `Invented` | A read returns a value whose write is missing, was refused, or began after the read. |
+/// | `Stale` | A read returns an older value of a key than its client wrote or read before. Or a compare-and-set succeeds on a value that any client had replaced. |
 /// | `Divergent` | Sessions see the writes to a key in contradictory orders, as with two primaries. |
 ///
-/// Each client is a session, and each key is a register that is empty at first. The writes to a key must take effect in
-/// an order that respects real time, as on one primary. A read may miss any number of other sessions' writes.
-/// Each key is checked alone, so this is weaker than causal consistency.
+/// Each client is a session, and each key is a register that is initially empty. The writes to a key must
+/// take effect in an order that respects real time, as on one primary. A read may miss any number of other
+/// sessions' writes. Each key is checked independently, so this is weaker than causal consistency.
 ///
-/// A write with an unknown outcome may take effect at any later time, or never. A compare-and-set that succeeds is a
-/// read of its expected value on the primary, and then a write. One with a mismatch shows nothing.
+/// A write with an unknown outcome may take effect at any later time, or never. A compare-and-set that
+/// succeeds is a read of its expected value on the primary, and then a write. A compare-and-set that fails
+/// with a mismatch counts as refused.
 ///
-/// If several calls write one value to a key, a read of it is stale if each write that could explain it is too old. The
-/// checker does not search through the orders of concurrent or unknown writes. So it can miss a violation among those, if
-/// they repeat a value or are compare-and-sets.
+/// If several calls write one value to a key, a read of that value is stale if every write that could explain
+/// it is too old. The checker does not search through the orders of concurrent or unknown writes. So it can
+/// miss a violation among such writes, if they repeat a value or are compare-and-sets.
 ///
-/// A session must read a key after its own confirmed write, or after a read of a value; otherwise the result is
-/// [`CheckError::Incomplete`]. The result is [`CheckError::Malformed`] if a call writes `None`, or if two confirmed calls of
-/// a session to one key overlap. The time is O(n log n) for n calls.
+/// At least one session must read a key after its own confirmed write, or after a read of a value; otherwise
+/// the result is [`CheckError::Incomplete`]. The result is [`CheckError::Malformed`] if a call writes `None`,
+/// or if two confirmed calls of a session to one key overlap. The check takes O(n log n) time for n calls.
 ///
 /// ```
 /// use samestep_oracle::{Anomaly, Answer, Checker, Recording, RegisterOperation, RegisterOutcome, Sessions};
@@ -57,7 +58,7 @@ use crate::specification::{RegisterOperation, RegisterOutcome};
 pub struct Sessions<K = u64, V = u64>(PhantomData<fn() -> (K, V)>);
 
 impl<K, V> Sessions<K, V> {
-    /// Creates the checker of a store that is empty at first.
+    /// Creates the checker of a store that is initially empty.
     pub const fn new() -> Self {
         Self(PhantomData)
     }

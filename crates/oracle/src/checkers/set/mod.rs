@@ -10,19 +10,20 @@ use crate::checkers::Checker;
 use crate::checkers::error::CheckError;
 use crate::recording::Recording;
 
-/// Checks that a set keeps its elements. It passes exactly if the calls are linearizable for each element alone.
+/// Checks that a set retains its elements. A recording passes if and only if the calls are linearizable for
+/// each element separately.
 ///
-/// | [`Anomaly`](crate::Anomaly), the gravest first | Meaning |
+/// | [`Anomaly`](crate::Anomaly), most severe first | Meaning |
 /// |---|---|
 /// | `Lost` | The last read lacks an element that was confirmed or read before, and no remove accounts for it. |
-/// | `Resurrected` | The last read has an element whose removal was confirmed or read before. |
-/// | `Invented` | A read has an element whose add is missing, was refused, or began after the read. |
-/// | `Duplicated` | A read has an element twice. |
+/// | `Resurrected` | The last read returns an element whose removal was confirmed or read before. |
+/// | `Invented` | A read returns an element whose add is missing, was refused, or began after the read. |
+/// | `Duplicated` | A read returns an element twice. |
 /// | `Stale` | An earlier read misses an add or a remove that was confirmed or read before it began. |
 ///
-/// The last read is the confirmed read that began last. An add must be confirmed, and that read must begin after
-/// all confirmed changes; otherwise the result is [`CheckError::Incomplete`]. The time is O(n log n) for n calls and
-/// returned elements.
+/// The last read is the confirmed read that began last. At least one add must be confirmed, and the last read
+/// must begin after all confirmed changes; otherwise the result is [`CheckError::Incomplete`]. The check
+/// takes O(n log n) time for n calls and returned elements.
 ///
 /// ```
 /// use samestep_oracle::{Anomaly, Answer, Checker, Recording, Set, SetOperation, SetOutcome};
@@ -64,7 +65,7 @@ pub enum SetOutcome<E = u64> {
 }
 
 impl<E> Set<E> {
-    /// Creates the checker of a set that is empty at first.
+    /// Creates the checker of a set that is initially empty.
     pub const fn new() -> Self {
         Self { allows_stale_reads: false, element: PhantomData }
     }

@@ -20,11 +20,13 @@ use crate::recording::Recording;
 
 /// Checks the isolation of transactions that append to lists and read them.
 ///
-/// An operation is a transaction's steps. Its outcome has one list for each of its reads, in their order. A refused
-/// transaction is aborted. One with an unknown outcome counts as committed if a read has one of its appends.
+/// An operation is the list of a transaction's steps. Its outcome contains one list per read step, in order.
+/// A refused transaction is aborted. A transaction with an unknown outcome counts as committed if a read
+/// observes one of its appends.
 ///
-/// A list shows the order of its appends, and thereby the dependencies between transactions. The checker searches
-/// them for cycles, as in Kingsbury and Alvaro, "Elle" (2020). It reports one example of each forbidden anomaly.
+/// A list reveals the order of its appends, and thereby the dependencies between transactions. The checker
+/// searches the dependency graph for cycles, as in Kingsbury and Alvaro, "Elle" (2020). It reports one
+/// example of each forbidden anomaly.
 ///
 /// | [`Isolation`] | Forbidden [anomalies](crate::Anomaly) |
 /// |---|---|
@@ -38,14 +40,16 @@ use crate::recording::Recording;
 ///
 /// # Lost appends
 ///
-/// A confirmed append is `Lost` if the last read of its key began after the confirmation, and lacks it. The levels
-/// without real time allow any read to be stale, so they report no loss unless you [require](Self::require_durability) it.
+/// A confirmed append is `Lost` if the last read of its key began after the confirmation, and lacks it. The
+/// levels without real-time constraints allow any read to be stale, so they report no loss unless you
+/// [require](Self::require_durability) it.
 ///
 /// # Limits
 ///
-/// The verdict takes nearly linear time, and is exact with one exception. If two transactions append to a key and no
-/// read shows their order, then the snapshot levels can miss a cycle that depends on it. A final read of all keys
-/// rules that out. The search for further anomalies and for shorter examples is bounded.
+/// The check takes nearly linear time, and is exact with one exception. If two transactions append to a key
+/// and no read reveals their order, then the snapshot levels can miss a cycle that depends on that order. A
+/// final read of all keys rules that out. The search for further anomalies and for shorter examples is
+/// bounded.
 ///
 /// # Example
 ///
@@ -77,7 +81,7 @@ pub struct Transactions<K = u64, V = u64> {
 pub enum ListOperation<K = u64, V = u64> {
     /// Appends a value to the list of a key. No other step appends this value to this key.
     Append(K, V),
-    /// Reads the whole list of a key. A key without appends has an empty list.
+    /// Reads the whole list of a key. The list of a key without appends is empty.
     Read(K),
 }
 
@@ -89,7 +93,8 @@ pub enum Isolation {
     ReadCommitted,
     /// Also forbids G-single and G-nonadjacent.
     Snapshot,
-    /// Snapshot isolation in which each snapshot has all transactions that were confirmed before it.
+    /// Snapshot isolation in which each snapshot includes all transactions that were confirmed before its
+    /// transaction began.
     StrongSnapshot,
     /// Forbids all cycles of dependencies.
     Serializable,
@@ -117,13 +122,13 @@ impl fmt::Display for Isolation {
 }
 
 impl<K, V> Transactions<K, V> {
-    /// Creates the checker of a store that is empty at first.
+    /// Creates the checker of a store that is initially empty.
     pub const fn new(isolation: Isolation) -> Self {
         Self { isolation, requires_durability: false, lists: PhantomData }
     }
 
-    /// Reports lost appends at every level. The recording must end with a read of all keys that is not stale. If a
-    /// confirmed append has no later read of its key, the result is [`CheckError::Incomplete`].
+    /// Reports lost appends at every level. The recording must end with a read of all keys that is not stale.
+    /// If no read of its key follows a confirmed append, the result is [`CheckError::Incomplete`].
     pub const fn require_durability(mut self) -> Self {
         self.requires_durability = true;
         self

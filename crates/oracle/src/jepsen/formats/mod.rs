@@ -14,7 +14,8 @@ use crate::checkers::Checker;
 /// The `error` of a failed call that found another value than it expected.
 pub(super) const MISMATCH: &str = "mismatch";
 
-/// A checker whose recordings have a [format](super) as Jepsen histories. This trait is sealed.
+/// A checker whose recordings can be read and written in Jepsen's history [format](super). This trait is
+/// sealed.
 ///
 /// Each checker of this crate implements it, if its keys and values implement serde's `Serialize` and `DeserializeOwned`.
 pub trait Format: Checker + Codec {}
