@@ -6,7 +6,7 @@ use crate::budget;
 use crate::wait_list::WaitList;
 use crate::wait_reason::WaitReason;
 
-/// Lets tasks continue in groups of a given size. Each task waits for the others of its group.
+/// Makes tasks wait until a given number of them have arrived, and then releases them together.
 #[derive(Debug)]
 pub struct Barrier {
     size: usize,

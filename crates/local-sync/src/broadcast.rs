@@ -57,7 +57,8 @@ impl<T> Default for Retained<T> {
 /// The reason why a `broadcast` channel returned no value. This enum is exhaustive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecvError {
-    /// The receiver was too slow and lost values. Its next call returns the oldest value that the channel still has.
+    /// The receiver was too slow and lost values. Its next call returns the oldest value that the channel
+    /// still holds.
     #[error(
         "the receiver was too slow and missed {missed} values: its next call returns the oldest value left"
     )]

@@ -4,16 +4,16 @@ use std::cell::Cell;
 use std::future::poll_fn;
 use std::task::{Context, Poll, Waker};
 
-/// A function for [`set_budget`]. It takes one call from the budget of the running task. If none is left, it wakes the
-/// task and returns `Pending`.
+/// A function for [`set_budget`]. It consumes one unit of the running task's cooperative scheduling budget.
+/// If the budget is exhausted, it wakes the task and returns `Pending`.
 pub type Budget = fn(&Context<'_>) -> Poll<()>;
 
-/// Sets the budget of this thread, and returns the previous one. With `None`, the default, a call that need not wait
-/// never yields.
+/// Sets the cooperative scheduling budget of this thread, and returns the previous one. With `None`, the
+/// default, a call that is immediately ready never yields.
 ///
-/// An executor sets a budget so that a loop over a closed channel or a free lock cannot keep its thread. A call that
-/// need not wait consults the budget once. If the budget is spent, the call yields before it takes anything. A call that
-/// must wait joins its queue at once.
+/// An executor sets a budget so that a loop over a closed channel or a free lock cannot monopolize the
+/// thread. A call that is immediately ready consults the budget once. If the budget is exhausted, the call
+/// yields before it acquires or receives anything. A call that must wait joins its wait queue immediately.
 pub fn set_budget(budget: Option<Budget>) -> Option<Budget> {
     BUDGET.replace(budget)
 }

@@ -7,11 +7,11 @@ use crate::budget;
 use crate::wait_list::WaitList;
 use crate::wait_reason::WaitReason;
 
-/// Asks any number of tasks to stop. Each task must watch the token itself: with [`Self::run`], [`Self::cancelled`] or
-/// [`Self::is_cancelled`].
+/// A token for the cooperative cancellation of any number of tasks. Each task must check the token itself,
+/// with [`Self::run`], [`Self::cancelled`] or [`Self::is_cancelled`].
 ///
-/// Clones are handles to the same token. Cancelling a token also cancels its children and their children, but not its
-/// parent. This also holds if a token between them was dropped.
+/// Clones are handles to the same token. Cancelling a token also cancels all its descendants, but not its
+/// parent. Cancellation reaches a descendant even if an intermediate token was dropped.
 #[derive(Clone, Debug, Default)]
 pub struct CancelToken(Rc<Token>);
 

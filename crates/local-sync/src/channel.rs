@@ -48,7 +48,7 @@ struct Shared<T> {
     sent: WaitList,
 }
 
-/// The reason why `try_send` did not send a value, with that value. This enum is exhaustive.
+/// The error of `try_send`, which returns the unsent value. This enum is exhaustive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TrySendError<T> {
     /// The channel is full, or other tasks already wait to send.
@@ -102,8 +102,9 @@ impl<T> LocalSender<T> {
 }
 
 impl<T> LocalReceiver<T> {
-    /// Waits for the next value. Returns `None` after all senders were dropped and all values were received. If this
-    /// future is dropped, no value is lost. It may yield although a value is ready, so drain a channel with [`Self::try_recv`].
+    /// Waits for the next value. Returns `None` after all senders were dropped and all values were received.
+    /// If this future is dropped, no value is lost. This call may yield even if a value is ready, so to drain
+    /// a channel, use [`Self::try_recv`].
     pub async fn recv(&mut self) -> Option<T> {
         self.0.sent.until_true(|| !self.is_empty() || self.0.senders.get() == 0).await;
         self.0.take()

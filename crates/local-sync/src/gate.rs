@@ -8,8 +8,9 @@ use crate::wait_reason::WaitReason;
 
 /// Tracks the users of a resource, so that the resource can be shut down after its last user.
 ///
-/// A task calls [`Self::enter`] before it uses the resource, and drops the [`Pass`] afterwards. [`Self::close`] refuses
-/// new users, and waits until all passes are dropped. Clones are handles to the same gate.
+/// A task calls [`Self::enter`] before it uses the resource, and drops the [`Pass`] afterwards.
+/// [`Self::close`] rejects new users, and waits until all passes are dropped. Clones are handles to the same
+/// gate.
 #[derive(Clone, Debug, Default)]
 pub struct Gate(Rc<State>);
 

@@ -7,10 +7,11 @@ use std::ops::{Deref, DerefMut};
 use crate::permits::PermitQueue;
 use crate::wait_reason::WaitReason;
 
-/// A value that only one task can use at a time, even across an `await`. Without an `await`, a [`RefCell`] is enough.
+/// An async mutex: only one task at a time can access the value, even across an `await`. If no access spans
+/// an `await`, a [`RefCell`] is enough.
 ///
-/// If a task panics while it has the guard, the mutex is unlocked as usual. The mutex is not poisoned, so the value may
-/// be inconsistent.
+/// If a task panics while it holds the guard, the mutex is unlocked as usual. The mutex is not poisoned, so
+/// the value may be inconsistent.
 ///
 /// ```
 /// use samestep_local_sync::Mutex;

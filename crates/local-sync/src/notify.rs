@@ -11,8 +11,8 @@ use crate::wait_reason::WaitReason;
 
 /// Notifies one waiting task, or all of them.
 ///
-/// Signals are not counted. If no task waits, several calls of [`notify_one`](Self::notify_one) let only one later task
-/// pass.
+/// Notifications are not counted. If no task waits, several calls of [`notify_one`](Self::notify_one) release
+/// only one later waiter.
 #[derive(Debug, Default)]
 pub struct Notify(RefCell<State>);
 
@@ -34,7 +34,7 @@ enum NotifiedBy {
 }
 
 impl Notify {
-    /// Creates a notifier without a stored signal.
+    /// Creates a notifier without a stored notification.
     pub fn new() -> Self {
         Self::default()
     }

@@ -7,7 +7,7 @@ use crate::mutex::PermitGuard;
 use crate::permits::PermitQueue;
 use crate::wait_reason::WaitReason;
 
-/// A cell whose value is created by the first task that needs it, while other tasks wait.
+/// A cell that is initialized once, by the first task that needs the value, while other tasks wait.
 ///
 /// If that task fails or is dropped, the next task creates the value.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl<T> OnceCell<T> {
     ///
     /// # Errors
     ///
-    /// Returns `value` if the cell already has a value.
+    /// Returns `value` if the cell is already initialized.
     pub fn set(&self, value: T) -> Result<(), T> {
         self.value.set(value)
     }

@@ -8,10 +8,11 @@ use crate::mutex::PermitGuard;
 use crate::permits::PermitQueue;
 use crate::wait_reason::WaitReason;
 
-/// A value that many tasks can read at a time, or one task can write, even across an `await`.
+/// An async reader-writer lock: either many tasks can read the value, or one task can write it, even across
+/// an `await`.
 ///
-/// Access is granted in FIFO order, so a reader waits if a writer came before it. Therefore a task that has a guard
-/// must not ask for another one: it could deadlock.
+/// Access is granted in FIFO order, so a reader waits if a writer is queued before it. So a task that holds a
+/// guard must not request another one, because it could deadlock.
 pub struct RwLock<T> {
     queue: PermitQueue,
     value: RefCell<T>,
@@ -51,12 +52,12 @@ impl<T> RwLock<T> {
         self.write_guard()
     }
 
-    /// Returns shared access, or `None` if a task has exclusive access, or if any task waits for access.
+    /// Returns shared access, or `None` if a task holds exclusive access, or if any task waits for access.
     pub fn try_read(&self) -> Option<ReadGuard<'_, T>> {
         self.queue.try_acquire(1).expect(NEVER_CLOSED).then(|| self.read_guard())
     }
 
-    /// Returns exclusive access, or `None` if a task has shared or exclusive access, or waits for it.
+    /// Returns exclusive access, or `None` if a task holds shared or exclusive access, or waits for it.
     pub fn try_write(&self) -> Option<WriteGuard<'_, T>> {
         self.queue.try_acquire(ALL).expect(NEVER_CLOSED).then(|| self.write_guard())
     }

@@ -5,8 +5,8 @@ use std::rc::Rc;
 use crate::permits::{Closed, PermitQueue};
 use crate::wait_reason::WaitReason;
 
-/// Limits how many tasks do something at the same time. Each task first acquires permits, which are granted in FIFO
-/// order. Clones are handles to the same semaphore.
+/// An async counting semaphore, which limits the number of concurrent tasks. Each task first acquires
+/// permits, which are granted in FIFO order. Clones are handles to the same semaphore.
 ///
 /// ```
 /// use samestep_local_sync::Semaphore;
@@ -54,7 +54,8 @@ impl Semaphore {
 
     /// Waits for `count` permits, in FIFO order, and acquires all of them together.
     ///
-    /// If the semaphore never has `count` permits, this waits forever, and so do all later tasks.
+    /// If `count` permits never become available, this call waits forever, and so do all tasks that are
+    /// queued after it.
     ///
     /// # Errors
     ///
@@ -95,8 +96,8 @@ impl Semaphore {
         self.0.close();
     }
 
-    /// Number of free permits. [`Self::try_acquire`] may fail nevertheless: while another task waits for more permits
-    /// than are free, it gets them first.
+    /// Number of free permits. [`Self::try_acquire`] may still fail: a task that is waiting for more permits
+    /// than are free takes priority.
     pub fn available(&self) -> usize {
         self.0.available()
     }
@@ -117,7 +118,7 @@ impl Permit {
     ///
     /// # Panics
     ///
-    /// If this value has fewer than `count` permits.
+    /// If this value holds fewer than `count` permits.
     pub fn split(&mut self, count: usize) -> Self {
         self.count = self.count.checked_sub(count).expect("`split` needs at least `count` permits");
         Self { queue: Rc::clone(&self.queue), count }

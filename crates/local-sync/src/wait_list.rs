@@ -64,8 +64,8 @@ impl WaitList {
         Self::with_reason(WaitReason::Condition)
     }
 
-    /// Like [`Self::new`], but waits on this list ignore the [budget](crate::set_budget). This suits the calls of an
-    /// executor, which spend its budget themselves.
+    /// Like [`Self::new`], but waits on this list ignore the [budget](crate::set_budget). Use it for an
+    /// executor's own operations, which already charge the budget themselves.
     pub const fn unbudgeted() -> Self {
         let mut list = Self::new();
         list.has_budget = false;
@@ -99,8 +99,8 @@ impl WaitList {
         self.slots.borrow().len == 0
     }
 
-    /// Wakes all waiting tasks, which then test their conditions again. A panic of a waker is ignored, so that the other
-    /// tasks are woken.
+    /// Wakes all waiting tasks, which then test their conditions again. If a waker panics, the panic is
+    /// ignored, so that the other tasks are still woken.
     pub fn notify(&self) {
         // The wakers are called after the borrow has ended, because they may use this list. Mostly one task waits, for
         // which no memory is allocated.
@@ -122,8 +122,8 @@ impl WaitList {
     /// Waits until `check` returns `Some`, and returns the value. Calls `check` immediately, and again after each
     /// [`Self::notify`].
     ///
-    /// `check` may take something. So if the [budget](crate::set_budget) is spent, the task joins the list and yields
-    /// before the first call.
+    /// `check` may consume a resource. So if the [budget](crate::set_budget) is exhausted, the task joins the
+    /// list and yields before the first call of `check`.
     pub async fn until<T>(&self, mut check: impl FnMut() -> Option<T>) -> T {
         let must_yield =
             self.has_budget && poll_fn(|cx| Poll::Ready(budget::poll_spend(cx))).await.is_pending();

@@ -15,7 +15,7 @@ pub enum WaitReason {
     RwLock,
     /// Waits until the last task has left a [`Gate`](crate::Gate).
     Gate,
-    /// Waits for a signal of [`Notify`](crate::Notify).
+    /// Waits for a notification from [`Notify`](crate::Notify).
     Notify,
     /// Waits for the task that creates the value of a [`OnceCell`](crate::OnceCell).
     OnceCell,

@@ -7,7 +7,8 @@ use crate::budget;
 use crate::wait_list::WaitList;
 use crate::wait_reason::WaitReason;
 
-/// Creates a value that one task changes and others read. Readers may miss values, but always get the newest one.
+/// Creates a channel that holds a single value, which one task updates and other tasks read. Readers may miss
+/// intermediate values, but always see the newest one.
 pub fn watch<T>(value: T) -> (WatchSender<T>, WatchReceiver<T>) {
     let shared = Rc::new(Shared {
         value: RefCell::new(value),
@@ -23,7 +24,8 @@ pub fn watch<T>(value: T) -> (WatchSender<T>, WatchReceiver<T>) {
 #[derive(Debug)]
 pub struct WatchSender<T>(Rc<Shared<T>>);
 
-/// The receiving half of a `watch` value, which reads it. A clone has seen the same changes as the original.
+/// The receiving half of a `watch` value, which reads it. A clone starts with the same unseen changes as the
+/// original.
 #[derive(Debug)]
 pub struct WatchReceiver<T> {
     shared: Rc<Shared<T>>,
@@ -71,7 +73,7 @@ impl<T> WatchSender<T> {
         self.0.value.borrow()
     }
 
-    /// Creates a receiver that has seen the current value.
+    /// Creates a receiver, for which the current value counts as already seen.
     pub fn subscribe(&self) -> WatchReceiver<T> {
         WatchReceiver { shared: Rc::clone(&self.0), seen: self.0.version.get() }
     }
