@@ -9,9 +9,9 @@ use crate::transcript::Transcript;
 
 /// A named scenario that turns a seed into a transcript.
 ///
-/// A runner calls [`Self::run`] many times with the same seed, each time in a fresh process. The processes differ in
-/// things that must not matter, such as hash seeds, memory addresses, environment variables and the time zone. All
-/// transcripts must be equal. A lane cannot see which run it is in.
+/// A runner calls [`Self::run`] many times with the same seed, each time in a fresh process. The processes
+/// differ in things that must not matter, such as hash seeds, memory addresses, environment variables and the
+/// time zone. All transcripts must be equal. A lane cannot detect which of the runs it is executing.
 ///
 /// ```
 /// use samestep_replay_traits::{Event, Lane, LaneContext, LaneError, Transcript};
@@ -53,8 +53,8 @@ pub trait Lane: Sync {
         Expectation::Same
     }
 
-    /// Whether different seeds give this lane different work. Default: [`Seeding::Fixed`]. The runner's `soak` command
-    /// runs lanes with [`Seeding::Random`] again and again, each time with a new seed.
+    /// Whether different seeds give this lane different work. Default: [`Seeding::Fixed`]. The runner's
+    /// `soak` command runs lanes with [`Seeding::Random`] repeatedly, each time with a new seed.
     ///
     /// `soak` also counts the injected faults by family, and shows the counts. To have a fault counted, write an event
     /// called `fault` with `family` as the first field: `fault|family=torn-write|..`. If the second field is `times`,
@@ -108,7 +108,7 @@ impl LaneContext {
     }
 }
 
-/// The reason that a run has no transcript to compare. This enum is exhaustive.
+/// The reason why a run produced no transcript to compare. This enum is exhaustive.
 ///
 /// Every error type converts to [`Self::Failed`], so `?` works in a lane.
 #[derive(Debug)]

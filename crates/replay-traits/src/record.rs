@@ -64,7 +64,7 @@ pub struct Record<'a> {
     pub payload: &'a [u8],
 }
 
-/// Lends the records of a log from oldest to newest, without copying them.
+/// Reads the records of a log from oldest to newest, and lends them to the caller without copying.
 ///
 /// A source is a cursor: each call advances it by one record.
 /// [`contract::replay_source`](crate::contract::replay_source) tests an implementation.
@@ -108,8 +108,9 @@ pub trait ReplaySource {
     /// The highest index that had been pruned from the log when this source was created. `None`, the default, means
     /// that nothing was pruned or that the source does not know.
     ///
-    /// A source may start after the pruned records without an error. So a replay must fail if its state has applied
-    /// less than this index: the records in between are gone. A source that wraps another one forwards this call.
+    /// A source may start after the pruned records without an error. So a replay must fail if its last
+    /// applied index is below this one, because the records in between are lost. A source that wraps another
+    /// one forwards this call.
     fn pruned_through(&self) -> Option<Index> {
         None
     }

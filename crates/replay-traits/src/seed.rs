@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// The source of all randomness in a run: a number. Runs with equal seeds draw equal random values.
+/// The number from which all randomness in a run is derived. Runs with equal seeds draw equal random values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Seed(u64);
 
