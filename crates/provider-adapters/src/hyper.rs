@@ -56,11 +56,12 @@ impl<S> Write for PollStream<S> {
 }
 
 impl<S: 'static> PollStream<S> {
-    /// Makes the stream `Send`, which hyper's `with_upgrades` requires. Keep the upgraded connection on this thread:
-    /// the stream panics if another one uses or drops it.
+    /// Makes the stream `Send`, which hyper's `with_upgrades` requires. Keep the upgraded connection on this
+    /// thread: the stream panics if another thread uses or drops it.
     ///
-    /// The upgraded connection still queues short writes, so flush it before you drop it. If a queued write finds the
-    /// socket full at the drop, the connection is reset. The reset also discards earlier bytes that are not sent yet.
+    /// The upgraded connection still queues short writes, so flush it before you drop it. If the socket's
+    /// send buffer is too full for a queued write when the connection is dropped, the connection is reset.
+    /// The reset also discards earlier bytes that are not sent yet.
     pub fn into_send(self) -> impl Read + Write + Send + Unpin + 'static {
         OnThread(SendWrapper::new(self))
     }
@@ -106,7 +107,7 @@ impl<S> Write for OnThread<S> {
 
 impl<S> Unpin for OnThread<S> {}
 
-/// Runs hyper's tasks on a [`TaskProvider`]. Each task has the name `hyper`.
+/// Runs hyper's tasks on a [`TaskProvider`]. Each task is named `hyper`.
 ///
 /// ```
 /// use std::time::Duration;

@@ -15,8 +15,8 @@
 //!
 //! # Limits of this crate
 //!
-//! It cannot turn a stream of tokio, futures or hyper into
-//! a [`TcpStream`](samestep_provider_traits::TcpStream).
+//! The crate cannot turn a stream of tokio, futures or hyper into a
+//! [`TcpStream`](samestep_provider_traits::TcpStream).
 
 #![deny(unsafe_code)]
 

@@ -37,49 +37,56 @@ use self::tokio_context::TokioContext;
 type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Serves an axum `Router`, or any other tower service, until `shutdown` completes. Needs feature `serve`.
-/// [`ServeOptions`] adds TLS, timeouts and a limit of connections.
+/// [`ServeOptions`] adds TLS, timeouts and a connection limit.
 ///
-/// Each connection is a task of `world`, and speaks HTTP/1 or HTTP/2. A connection is closed if its first request, or
-/// the next head of an HTTP/1 request, takes more than 30 s to arrive.
+/// Each connection is a task of `world`, and speaks HTTP/1 or HTTP/2. A connection is closed if its first
+/// request takes more than 30 s to arrive. Over HTTP/1, the same limit applies to the headers of each later
+/// request.
 ///
-/// Each request has the peer's [`SocketAddr`](std::net::SocketAddr) as an extension, also as the `ConnectInfo` of axum
-/// 0.8. Pass the `Router` itself, without `into_make_service_with_connect_info`.
+/// Each request carries the peer's [`SocketAddr`](std::net::SocketAddr) as an extension, and also as the
+/// `ConnectInfo` of axum 0.8. Pass the `Router` itself, without `into_make_service_with_connect_info`.
 ///
 /// # Threads
 ///
 /// Handlers run on the caller's thread, and yield at tokio's channels and locks as they do on tokio. A handler that
 /// blocks delays all connections and timeouts of its server, so pass such work to `tokio::task::spawn_blocking`.
 ///
-/// Handlers may use tokio's timers, sockets and `tokio::spawn`, as axum does for each WebSocket. If the caller is not
-/// within a tokio runtime, each server has one extra thread for that. The thread stays when
-/// this function returns, so a pool of connections that several shards share keeps working. A later server reuses it.
+/// Handlers may use tokio's timers, sockets and `tokio::spawn`, as axum does for each WebSocket. If the
+/// caller is not within a tokio runtime, each server uses one extra thread that runs a tokio runtime. The
+/// thread outlives this function, so a connection pool that several shards share keeps working. A later
+/// server reuses the thread.
 ///
-/// On the providers of samestep-sim, the server starts no thread, and a task of its node runs tokio's tasks. With sim's
-/// feature `intercept`, tokio's timers use the simulated clock, and fire up to a quarter late. tokio's sockets and
-/// `spawn_blocking` are never simulated.
+/// On the providers of samestep-sim, the server starts no thread, and a task on the simulated node drives
+/// tokio's tasks. With sim's feature `intercept`, tokio's timers use the simulated clock, and may fire late
+/// by up to a quarter of their duration. tokio's sockets and `spawn_blocking` are never simulated.
 ///
-/// Code before this call has no such runtime. To open a pool or run a migration first, use `block_on` of a
-/// multi-threaded tokio runtime of your own, and keep that runtime for as long as the pool.
+/// That runtime is not available to code that runs before this call. To open a connection pool or run a
+/// migration first, use `block_on` of a multi-threaded tokio runtime of your own, and keep that runtime alive
+/// for as long as the pool.
 ///
 /// On uring-rt, the socket of an upgraded HTTP/1 connection moves to tokio, so its messages do not cross threads.
 ///
 /// # Shutdown
 ///
-/// After `shutdown`, the listener is closed, and each connection ends after its requests in flight. An upgraded
-/// connection, such as a WebSocket, has 2 s to end by itself. Over HTTP/2, that time begins when the other requests of
-/// its connection have ended. The function returns when all connections have ended.
+/// After `shutdown`, the listener is closed, and each connection closes once its requests in flight complete.
+/// An upgraded connection, such as a WebSocket, gets a grace period of 2 s to close by itself. Over HTTP/2,
+/// that period begins when the other requests of its connection have ended. The function returns when all
+/// connections have ended.
 ///
-/// If a client may still send bytes, the server waits for it to close, so that no reset destroys the end of a response.
-/// It gives up after 2 s of silence. Over HTTP/2, it adds 1 s per 32 KiB of responses, up to 256 s.
+/// If a client may still be sending, the server performs a lingering close: it waits for the client to close
+/// first, so that a TCP reset cannot discard the end of a response. The server stops waiting after 2 s of
+/// silence. Over HTTP/2, it waits 1 s longer per 32 KiB of responses, up to 256 s.
 ///
 /// # Logs
 ///
-/// The server reports through `tracing`: failures to accept as errors, and failures of one connection at level debug.
+/// The server logs through `tracing`: failures of `accept` at level error, and failures of a single
+/// connection at level debug.
 ///
 /// # Errors
 ///
-/// If the extra thread cannot be started, or the listener has failed permanently. After a lack of descriptors or
-/// memory, the server accepts again 100 ms later. An error of one connection ends only that connection.
+/// If the extra thread cannot be started, or if the listener fails permanently. If `accept` runs out of file
+/// descriptors or memory, the server retries after 100 ms. An error on one connection closes only that
+/// connection.
 ///
 /// # Example
 ///

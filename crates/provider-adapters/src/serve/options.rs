@@ -16,7 +16,7 @@ use tower_service::Service;
 
 use super::{BoxError, RequestBody};
 
-/// Timeouts, a limit of connections, and TLS for a server. Needs feature `serve`.
+/// Timeouts, a connection limit, and TLS for a server. Needs feature `serve`.
 ///
 /// The defaults are those of [`serve`](crate::serve()), which trusts its clients as `axum::serve` does. A server on the
 /// internet should set the three limits of this example.
@@ -56,7 +56,7 @@ pub struct ServeOptions {
 }
 
 impl ServeOptions {
-    /// The defaults.
+    /// Creates the default options.
     pub fn new() -> Self {
         Self {
             connections_max: usize::MAX,
@@ -71,9 +71,9 @@ impl ServeOptions {
     /// Sets the maximum number of open connections, including WebSockets. Default: no limit. Each call of
     /// [`Self::serve`], and so each shard, counts its own.
     ///
-    /// At the limit, new connections wait in the listener's backlog. Without a limit, clients can take all descriptors
-    /// of the process, and handlers then cannot open files or sockets. So keep the sum over all shards well below
-    /// `ulimit -n`.
+    /// At the limit, new connections wait in the listener's backlog. Without a limit, clients can exhaust the
+    /// file descriptors of the process, and handlers then cannot open files or sockets. So keep the sum over
+    /// all shards well below `ulimit -n`.
     ///
     /// # Panics
     ///
@@ -86,12 +86,13 @@ impl ServeOptions {
         self
     }
 
-    /// Sets the time in which a new connection must finish its TLS handshake and send the head of its first request.
-    /// Default: 30 s. Over HTTP/1, it also limits the wait for each later head, and so the keep-alive.
-    /// The server then reads on for a quarter of that time, up to 1 s, in case a blocking handler has delayed it.
+    /// Sets the time in which a new connection must finish its TLS handshake and send the head (request line
+    /// and headers) of its first request. Default: 30 s. Over HTTP/1, the same timeout applies to the head of
+    /// each later request, so it is also the keep-alive timeout. After the timeout, the server keeps reading
+    /// for another quarter of it, up to 1 s, in case a blocking handler delayed the reads.
     ///
-    /// Behind a load balancer, choose more than the balancer's idle timeout. Otherwise it may send a request on a
-    /// connection that the server is closing.
+    /// Behind a load balancer, choose a value above the balancer's idle timeout. Otherwise the balancer may
+    /// send a request on a connection that the server is closing.
     ///
     /// # Panics
     ///
@@ -103,20 +104,25 @@ impl ServeOptions {
         self
     }
 
-    /// Sets how long the server waits for a client without progress in any body. Default: no limit. It applies
-    /// from the first request on, and the server notices within a further quarter of that time.
+    /// Sets how long the server waits for a client while no request or response body makes progress. Default:
+    /// no limit. The timeout applies from the first request on. The server detects it up to a quarter of the
+    /// timeout late.
     ///
-    /// This ends stalled uploads and downloads with a reset, and closes idle connections gracefully. It spares a
-    /// connection while a handler works, or while a response waits for its next part. It also spares WebSockets, whose
-    /// handlers set their own limits. On uring-rt, TCP ends these connections too if their client has vanished, or
-    /// takes none of the waiting bytes for that time.
+    /// The server resets stalled uploads and downloads, and closes idle connections gracefully. A connection
+    /// is exempt while a handler is running, or while a response body waits for its next chunk. WebSockets
+    /// are exempt too, because their handlers set their own limits. On uring-rt, TCP still closes an exempt
+    /// connection if the client is unreachable, or reads none of the pending bytes, for the duration of the
+    /// timeout.
     ///
-    /// If an HTTP/2 stream stalls on a connection that is spared, the server resets that stream alone, a quarter later.
-    /// The stream stays while the others move 16 KiB per timeout, because it may be waiting for its turn. A response
-    /// of at most 16 KiB is handed to HTTP/2 as a whole, and may wait there until the connection ends.
+    /// If an HTTP/2 stream stalls on an exempt connection, the server resets only that stream, after an
+    /// additional quarter of the timeout. The stream is kept while the other streams transfer at least 16 KiB
+    /// per timeout period, because it may just be waiting for the shared flow-control window. A response of
+    /// at most 16 KiB is passed to the HTTP/2 layer as a whole, and may stay buffered there until the
+    /// connection closes.
     ///
-    /// The kernel takes more of a response only when the client has read a part of its buffer, which may be 2 MB.
-    /// So a timeout of 60 s may also end a download that is slower than 35 kB/s.
+    /// The kernel accepts more response bytes only after the client has read a part of the socket's send
+    /// buffer. That part may be 2 MB. So a timeout of 60 s may also abort a download that is slower than 35
+    /// kB/s.
     ///
     /// # Panics
     ///
@@ -128,8 +134,8 @@ impl ServeOptions {
         self
     }
 
-    /// Sets how long a shutdown waits for requests in flight. Default: no limit, so one endless response or one stalled
-    /// client keeps the server running. Afterwards, the remaining connections are reset.
+    /// Sets how long a shutdown waits for requests in flight. Default: no limit, so one endless response or
+    /// one stalled client keeps the server running. After the timeout, the remaining connections are reset.
     #[must_use]
     pub fn shutdown_timeout(mut self, timeout: Duration) -> Self {
         self.shutdown_timeout = Some(timeout.min(TIMEOUT_MAX));
@@ -156,7 +162,8 @@ impl ServeOptions {
     /// # Errors
     ///
     /// The errors of [`serve`](crate::serve()). [`TimedOut`](io::ErrorKind::TimedOut) if the
-    /// [shutdown timeout](Self::shutdown_timeout) has interrupted requests. All connections have ended then, too.
+    /// [shutdown timeout](Self::shutdown_timeout) interrupted requests. In that case too, all connections are
+    /// closed on return.
     pub async fn serve<P, S, B>(
         &self,
         world: &P,

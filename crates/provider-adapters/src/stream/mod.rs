@@ -17,22 +17,23 @@ use direct::{DirectReading, DirectWriting};
 use reading::Reading;
 use writing::Writing;
 
-/// Gives a [`TcpStream`] the stream traits of tokio, futures or hyper. Enable feature `tokio-io`, `futures-io` or
-/// `hyper`.
+/// Wraps a [`TcpStream`] to implement the I/O traits of tokio, futures or hyper. Enable feature `tokio-io`,
+/// `futures-io` or `hyper`.
 ///
-/// If the stream has [`poll_send`](TcpStream::poll_send), as those of all providers in this project do, a write passes
-/// its bytes straight to the socket. They need no flush, and are delivered after a drop. If the stream has
-/// [`poll_recv`](TcpStream::poll_recv), as on uring-rt and tokio, a read fills the caller's buffer. An idle value then
-/// holds no buffer. Through hyper's trait, a short reply may be [queued](TcpStream::queue_send) until the next flush.
+/// If the stream supports [`poll_send`](TcpStream::poll_send), as those of all providers in this project do,
+/// a write passes its bytes straight to the socket. Those bytes need no flush, and are delivered even if the
+/// stream is dropped. If the stream supports [`poll_recv`](TcpStream::poll_recv), as on uring-rt and tokio, a
+/// read fills the caller's buffer. An idle `PollStream` then holds no buffer. Through hyper's trait, a short
+/// reply may be [queued](TcpStream::queue_send) until the next flush.
 ///
-/// Otherwise bytes are copied through buffers of this value, one for reading and two for writing:
+/// Otherwise bytes are copied through internal buffers, one for reading and two for writing:
 ///
-/// - Reading receives ahead, up to the size of its buffer.
-/// - Writing copies bytes while the buffer has capacity, and starts to send them immediately. Later polls send the
-///   rest, also polls for reading. **Flush** before you drop the value: if bytes are left, the drop resets the
-///   connection.
+/// - Reads prefetch data, up to the size of the read buffer.
+/// - A write copies bytes into the free space of the buffer, and starts to send them immediately. Later
+///   polls, including polls for reading, send the rest. **Flush** before you drop the value: if unsent bytes
+///   remain, the drop resets the connection.
 ///
-/// A dropped read loses no byte. After a send has failed, each write, flush and shutdown fails.
+/// Cancelling a read loses no data. After a send fails, every later write, flush and shutdown fails.
 pub struct PollStream<S> {
     stream: S,
     reading: Mode<DirectReading<S>, Reading>,
@@ -51,12 +52,12 @@ enum Mode<D, B> {
 impl<S> Unpin for PollStream<S> {}
 
 impl<S: TcpStream> PollStream<S> {
-    /// Wraps `stream`, with buffers of 16 KiB where it needs any.
+    /// Wraps `stream`, with buffers of 16 KiB if the stream needs buffering.
     pub fn new(stream: S) -> Self {
         Self::with_buffer_bytes(stream, BUFFER_BYTES)
     }
 
-    /// Wraps `stream`, with buffers of `buffer_bytes` where it needs any.
+    /// Wraps `stream`, with buffers of `buffer_bytes` if the stream needs buffering.
     ///
     /// # Panics
     ///
