@@ -304,8 +304,8 @@ impl TaskProvider for MemoryTaskProvider {
     }
 }
 
-/// Handle to a task of a [`MemoryWorld`](crate::MemoryWorld). After the handle has returned the output, further polls
-/// stay pending.
+/// Handle to a task of a [`MemoryWorld`](crate::MemoryWorld). After the handle returns the output, further
+/// polls stay pending.
 pub struct MemoryJoinHandle<T> {
     signal: Arc<Signal>,
     join: Rc<Join<T>>,

@@ -11,8 +11,9 @@
 //! - **Time** advances only when no task can run. Then it jumps to the next timer. If there is no timer either,
 //!   [`MemoryWorld::block_on`] panics and names the waiting tasks.
 //! - **Network**: TCP and UDP between sockets on loopback addresses. Nothing is lost, duplicated or reordered.
-//! - **Storage** tracks which data is durable. [`MemoryWorld::power_cut`] drops everything that was not synced, the
-//!   worst case that the traits allow. [`MemoryDisk`] can run full, and can fail at a chosen operation.
+//! - **Storage** tracks which data is durable. [`MemoryWorld::power_cut`] drops everything that was not
+//!   synced, the worst case that the traits allow. [`MemoryDisk`] can run out of space, and can fail at a
+//!   chosen operation.
 //!
 //! # Limits of this crate
 //!

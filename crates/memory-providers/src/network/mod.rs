@@ -21,8 +21,9 @@ use crate::executor::Core;
 
 /// The network of a [`MemoryWorld`](crate::MemoryWorld): TCP and UDP between its own loopback addresses.
 ///
-/// Lookups accept IP addresses as text and `localhost`. The backlog of a listener holds 128 connections; further ones
-/// are refused. A UDP socket holds 1024 datagrams of at most 65,507 bytes; further ones are lost.
+/// Name resolution accepts only literal IP addresses and `localhost`. The backlog of a listener holds 128
+/// connections; further ones are refused. A UDP socket holds 1024 datagrams of at most 65,507 bytes; further
+/// datagrams are dropped.
 #[derive(Clone)]
 pub struct MemoryNetworkProvider {
     ports: Rc<Ports>,

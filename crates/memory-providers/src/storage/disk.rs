@@ -18,8 +18,8 @@ use crate::MemoryTimeProvider;
 ///
 /// # Fault model
 ///
-/// Every operation that changes the disk can be made to fail: a write, an allocation, a change of a length or a name,
-/// or a sync. A failed operation has no effect.
+/// Every operation that changes the disk can be made to fail: a write, an allocation, a change of a file's
+/// length or of a directory entry, or a sync. A failed operation has no effect.
 ///
 /// A write to a full disk stores only the bytes that fit. After a failed sync, unsynced data stays unsynced, and all
 /// later syncs of that open file fail. A power cut drops all unsynced data.
@@ -98,8 +98,9 @@ impl MemoryDisk {
         self.state.borrow_mut().tree.set_capacity(bytes);
     }
 
-    /// Plans one failure, counting only operations that change the disk: the next `count` work as usual, and the one
-    /// after them fails with `kind`. Later operations work again. Replaces an earlier plan.
+    /// Schedules one failure: the next `count` operations succeed as usual, and the following one fails with
+    /// `kind`. Only operations that change the disk are counted. Later operations succeed again. This call
+    /// replaces any failure that was scheduled earlier.
     pub fn fail_after(&self, count: u64, kind: io::ErrorKind) {
         self.state.borrow_mut().plan = Some(Fault { after: count, kind });
     }

@@ -22,7 +22,7 @@ pub use file::MemoryFile;
 
 /// The files of a [`MemoryWorld`](crate::MemoryWorld), on its [`MemoryDisk`].
 ///
-/// Operations complete at their first poll, unless the task has spent its
+/// Operations complete at their first poll, unless the task exhausted its
 /// [budget](samestep_provider_traits#calls-that-never-wait). Direct I/O is not supported.
 #[derive(Clone, Debug)]
 pub struct MemoryStorageProvider {
