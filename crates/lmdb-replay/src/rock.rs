@@ -105,8 +105,9 @@ pub fn read(root: &Path, number: u64) -> Result<Vec<u8>, RockError> {
     links::follow(&path).and_then(|_| fs::read(&path)).map_err(|source| RockError::Io { path, source })
 }
 
-/// Writes `jam` as the rock of event `number` in the pier at `root`, and returns its path. The file has the mode 600, and
-/// is durable on return. After a crash during the call, the file is either the old one or the new one.
+/// Writes `jam` as the rock of event `number` in the pier at `root`, and returns its path. The file gets mode
+/// 600, and is durable on return. After a crash during the call, the file is either the old one or the new
+/// one.
 ///
 /// # Errors
 ///

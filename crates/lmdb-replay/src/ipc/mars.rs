@@ -30,7 +30,7 @@ pub enum Command {
     Save,
     /// `[%live %pack ~]`: free memory.
     Pack,
-    /// `[%live %meld how]`: free memory by sharing equal parts.
+    /// `[%live %meld how]`: free memory by deduplicating equal subtrees.
     Meld {
         /// An option of Vere, which this crate does not interpret.
         how: Noun,

@@ -3,11 +3,11 @@
 //! The king talks to the network and the user, and the serf runs the kernel. Each message is a noun, sent as a jam in a
 //! frame ([`newt`]). There are two versions:
 //!
-//! - Protocol 1 (Vere 3.x, [`serf`]): the king has the log and sends commands. The serf sends one reply per command, in
-//!   order. Between replies, it can send texts to print (slogs). [`SerfMachine`] drives a serf as a
-//!   [`Machine`](crate::Machine). [`serve`] implements a serf, for a king to drive.
-//! - Protocol 2 (Vere 4.x, [`mars`]): the process with the kernel also has the log, so there is no replay command. This
-//!   crate only encodes and decodes the messages.
+//! - Protocol 1 (Vere 3.x, [`serf`]): the king owns the log and sends commands. The serf sends one reply per
+//!   command, in order. Between replies, it can send texts to print (slogs). [`SerfMachine`] drives a serf as
+//!   a [`Machine`](crate::Machine). [`serve`] implements a serf, for a king to drive.
+//! - Protocol 2 (Vere 4.x, [`mars`]): the process that runs the kernel also owns the log, so there is no
+//!   replay command. This crate only encodes and decodes the messages.
 //!
 //! Only frames may be written to the pipes between the processes. Other text goes to standard error.
 

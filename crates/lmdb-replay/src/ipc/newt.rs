@@ -19,7 +19,7 @@ impl Decoder {
         Self { bytes: Vec::new(), start: 0, frame_bytes_max }
     }
 
-    /// Adds received bytes, in portions of any size.
+    /// Adds received bytes, in chunks of any size.
     pub fn handle_bytes(&mut self, bytes: &[u8]) {
         self.bytes.drain(..self.start);
         self.start = 0;
@@ -86,7 +86,7 @@ impl Decoder {
 ///
 /// # Errors
 ///
-/// [`FrameError::Empty`] if `jam` is empty, [`FrameError::TooLong`] if it has 4 GiB or more.
+/// [`FrameError::Empty`] if `jam` is empty, [`FrameError::TooLong`] if it is 4 GiB or longer.
 pub fn encode(jam: &[u8]) -> Result<Vec<u8>, FrameError> {
     let too_long = FrameError::TooLong { bytes: u32::MAX, frame_bytes_max: u32::MAX };
     let length = u32::try_from(jam.len()).map_err(|_| too_long)?;
@@ -118,7 +118,7 @@ pub enum FrameError {
         /// The byte that was found. A frame begins with 0.
         found: u8,
     },
-    /// A frame has the length 0, so it contains no jam.
+    /// The length of a frame is 0, so it contains no jam.
     #[error("a frame is empty, but must contain at least 1 byte")]
     Empty,
     /// A frame is longer than the limit of the decoder, or than 4 GiB.

@@ -4,7 +4,7 @@ use samestep_noun::Noun;
 
 use crate::ipc::message::{MessageError, list, unknown, word};
 
-/// A command from the king, which has the log, to the serf, which runs the kernel.
+/// A command from the king, which owns the log, to the serf, which runs the kernel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Command {
@@ -27,7 +27,7 @@ pub enum Command {
     },
     /// `[%live %pack ~]`: free memory.
     Pack,
-    /// `[%live %meld ~]`: free memory by sharing equal parts.
+    /// `[%live %meld ~]`: free memory by deduplicating equal subtrees.
     Meld,
     /// `[%peek mil sample]`: read from the kernel.
     Peek {
@@ -36,8 +36,8 @@ pub enum Command {
         /// The argument of the read.
         sample: Noun,
     },
-    /// `[%play event list]`: replay the events in `list`, of which the first has the number `event`. If `event` is 1,
-    /// the events boot the kernel.
+    /// `[%play event list]`: replay the events in `list`, of which the first is number `event`. If `event` is
+    /// 1, the events boot the kernel.
     Play {
         /// The number of the first event in `list`.
         event: u64,
@@ -145,7 +145,8 @@ pub enum Reply {
         /// The mug (31-bit hash) of the state.
         mug: u32,
     },
-    /// `[%play %bail event mug goof]`: the event after `event` failed. The serf has the state after `event`.
+    /// `[%play %bail event mug goof]`: the event after `event` failed. The serf keeps the state after
+    /// `event`.
     PlayBail {
         /// The last event that was applied.
         event: u64,
@@ -178,7 +179,8 @@ pub enum Reply {
     /// `[%work %bail goofs]`: the event failed, and the event that describes this failure failed, too. The state did
     /// not change.
     WorkBail {
-        /// The two failures, the later one first: that of the describing event, then that of the event itself.
+        /// The two failures, the later one first: the failure of the event that describes the error, and then
+        /// the failure of the original event.
         goofs: Vec<Noun>,
     },
 }

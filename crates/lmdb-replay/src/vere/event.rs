@@ -15,7 +15,7 @@ impl<'a> StoredEvent<'a> {
     ///
     /// # Errors
     ///
-    /// [`EventError::Short`] if there is no byte of jam, [`EventError::Mug`] if the mug has more than 31 bits.
+    /// [`EventError::Short`] if the jam is empty, [`EventError::Mug`] if the mug exceeds 31 bits.
     pub fn decode(value: &'a [u8]) -> Result<Self, EventError> {
         let Some((mug, jam)) = value.split_first_chunk::<4>().filter(|(_, jam)| !jam.is_empty()) else {
             return Err(EventError::Short { bytes: value.len() });
@@ -65,13 +65,13 @@ const EDGE_BYTES: usize = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EventError {
-    /// The value has no jam.
+    /// The value is too short to contain a jam.
     #[error("the value has {bytes} bytes, but an event has 4 bytes of mug and at least 1 byte of jam")]
     Short {
         /// The length of the value, in bytes.
         bytes: usize,
     },
-    /// The mug has more than 31 bits.
+    /// The mug exceeds 31 bits.
     #[error("mug {found:#010x} has more than 31 bits")]
     Mug {
         /// The mug.

@@ -8,7 +8,7 @@ use samestep_lmdb_log::ReadAt;
 use samestep_lmdb_log::ReadError;
 use samestep_lmdb_log::{DataFile, Pair};
 
-/// The identity of a ship. Every epoch has a copy of it.
+/// The identity of a ship. Every epoch stores a copy of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The ship's number. 0 is ~zod.
@@ -19,7 +19,7 @@ pub struct Identity {
     pub life: u32,
 }
 
-/// The content of the table META, which every data file has. Fields that cannot be decoded are `None`.
+/// The content of the table META, which every data file contains. Fields that cannot be decoded are `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MetaRecord {

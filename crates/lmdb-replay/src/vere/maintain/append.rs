@@ -20,7 +20,7 @@ impl<'p> Appender<'p> {
     ///
     /// # Errors
     ///
-    /// [`Refusal::NoEpoch`] if the log has no epoch, or another [`MaintainError`].
+    /// [`Refusal::NoEpoch`] if the log contains no epoch, or another [`MaintainError`].
     ///
     /// # Panics
     ///

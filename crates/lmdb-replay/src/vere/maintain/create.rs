@@ -30,9 +30,9 @@ pub struct PierSpec {
 /// The version of an epoch's format, which determines the files of its snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EpochFormat {
-    /// Version 1, of Vere 3.x: a snapshot has the files `north.bin` and `south.bin`.
+    /// Version 1, of Vere 3.x: a snapshot consists of the files `north.bin` and `south.bin`.
     NorthSouth,
-    /// Version 2, of Vere 4.x: a snapshot has the file `image.bin`.
+    /// Version 2, of Vere 4.x: a snapshot consists of the file `image.bin`.
     Image,
 }
 
@@ -48,8 +48,8 @@ impl EpochFormat {
 
 /// Creates a pier without events at `root`, and opens it for writing. The pier is durable on return.
 ///
-/// If an earlier call was interrupted, the files that it left are removed. An existing directory is used if it has no
-/// log.
+/// If an earlier call was interrupted, the files that it left are removed. An existing directory is used if
+/// it contains no log.
 ///
 /// # Errors
 ///

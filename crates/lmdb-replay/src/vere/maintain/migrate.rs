@@ -13,20 +13,22 @@ use crate::vere::pier::{DiskVersion, Pier};
 use crate::vere::survey::{EPOC_FILE, Survey, VERE_FILE};
 use samestep_lmdb_log::Layout;
 
-/// Plans to convert a flat log, which has all events in one data file, into epochs, or to finish a conversion that Vere
-/// or this crate began.
+/// Plans to convert a flat log, which stores all events in one data file, into epochs, or to finish a
+/// conversion that Vere or this crate began.
 ///
-/// No event is copied: the flat file gets a second name, as the data file of epoch 0. Then one rename replaces its
-/// first name by a new file, which says that the log has epochs. Until that rename, the flat log stays valid.
+/// No event is copied: the flat file is hard-linked as the data file of epoch 0. Then one atomic rename
+/// replaces the original path with a new file, which marks the log as split into epochs. Until that rename,
+/// the flat log stays valid.
 ///
-/// If the log already has epochs, the plan only removes leftovers.
+/// If the log is already split into epochs, the plan only removes leftovers.
 ///
 /// To start a new epoch after the last event, open the pier again, and call [`plan_roll`](super::plan_roll).
 ///
 /// # Errors
 ///
-/// [`Refusal`] if the log is corrupt, or if the live snapshot is incomplete or does not include the log's last event.
-/// A leftover is refused as in [`plan_chop`](super::plan_chop), if it has a mount point or the target of a link.
+/// [`Refusal`] if the log is corrupt, or if the live snapshot is incomplete or does not include the log's
+/// last event. A leftover is rejected as in [`plan_chop`](super::plan_chop), if it contains a mount point or
+/// the target of a link.
 pub fn plan_migrate(pier: &Pier, options: RollOptions) -> Result<Plan, MaintainError> {
     let mut plan = Plan { steps: Vec::new(), write: options.write };
     let log_dir = pier.log_dir();

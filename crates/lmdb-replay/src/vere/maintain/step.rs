@@ -39,9 +39,9 @@ pub enum Step {
     },
     /// Creates a hard link to a file.
     Link {
-        /// The existing name of the file.
+        /// The path of the existing file.
         from: PathBuf,
-        /// The second name.
+        /// The path of the new link.
         to: PathBuf,
     },
     /// Writes a text file.
@@ -81,9 +81,9 @@ pub enum Step {
     },
     /// Renames a file or directory.
     Rename {
-        /// The old name.
+        /// The old path.
         from: PathBuf,
-        /// The new name. If a file has this name already, the file is replaced.
+        /// The new path. An existing file at this path is replaced.
         to: PathBuf,
     },
     /// Removes a file, or a directory with its content.
@@ -91,12 +91,13 @@ pub enum Step {
 }
 
 impl Plan {
-    /// The steps. Empty if there is nothing to do.
+    /// The steps. The list is empty if there is nothing to do.
     pub fn steps(&self) -> &[Step] {
         &self.steps
     }
 
-    /// Runs the steps in order, and calls `begin` before each one. `pier` must be the one that was planned for.
+    /// Runs the steps in order, and calls `begin` before each one. `pier` must be the pier for which the plan
+    /// was made.
     ///
     /// # Errors
     ///

@@ -10,15 +10,16 @@ pub struct Salvaged {
     pub epochs: Vec<SalvagedEpoch>,
     /// Files that could not be copied.
     pub lost_files: Vec<PathBuf>,
-    /// Events of the log that were not found in any file, as ranges. Each range has its first and its last event.
+    /// Events of the log that were not found in any file, as inclusive ranges of event numbers.
     pub missing: Vec<(u64, u64)>,
     /// Events that were copied with a corrupt value, because there was no better copy, as ranges.
     pub damaged: Vec<(u64, u64)>,
     /// Events with different values in two files, as ranges. The value of the first file was copied.
     pub differing: Vec<(u64, u64)>,
-    /// Whether the log may have had later events, because the pages that would show it are corrupt.
+    /// Whether the end of the log is unknown, because the pages that could reference later events are
+    /// corrupt.
     pub end_is_unknown: bool,
-    /// Whether the new log cannot be replayed, because it has neither event 1 nor a snapshot or rock.
+    /// Whether the new log cannot be replayed, because it contains neither event 1 nor a snapshot or rock.
     pub has_no_start: bool,
 }
 
@@ -46,8 +47,8 @@ pub struct SalvagedEpoch {
     pub copied: u64,
     /// Number of events that were found only outside the B-tree, on old or disconnected pages of the file, and copied.
     pub recovered: u64,
-    /// Events that the file should have and that were not found in any file, as ranges. Each range has its first and
-    /// its last event.
+    /// Events that the file should contain and that were not found in any file, as inclusive ranges of event
+    /// numbers.
     pub missing: Vec<(u64, u64)>,
     /// Events that were found only outside the B-tree, and with different values. None of the values was copied.
     pub conflicts: Vec<u64>,
