@@ -9,7 +9,7 @@ use crate::vere::survey::EPOCH_VERSION_MAX;
 use crate::vere::versions::{newer_epoch_version, version_text};
 use samestep_lmdb_log::structure::DamagedPage;
 
-/// A problem that the check of a pier found, and its location.
+/// A problem that the verification of a pier found, and its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// The file or directory with the problem.
@@ -41,12 +41,12 @@ pub enum Problem {
         /// Whether the file is shorter than the pages in use.
         is_truncated: bool,
     },
-    /// An epoch's directory has no data file.
+    /// An epoch's directory contains no data file.
     #[error("there is no data file")]
     NoDataFile {
-        /// The first event that the epoch would have.
+        /// The first event that the epoch should contain.
         first: u64,
-        /// The last event that the epoch would have, if there is a later epoch.
+        /// The last event that the epoch should contain, if there is a later epoch.
         last: Option<u64>,
     },
     /// The device reported an error while reading.
@@ -70,7 +70,7 @@ pub enum Problem {
         /// Number of missing pages.
         missing_pages: u64,
     },
-    /// The two meta pages of LMDB do not have consecutive transaction numbers, as they have after every commit.
+    /// The transaction ids in LMDB's two meta pages are not consecutive, as they are after every commit.
     #[error("the meta pages have transactions {first} and {second}, but must have consecutive ones")]
     MetaTransactions {
         /// The transaction of meta page 0.
@@ -109,7 +109,8 @@ pub enum Problem {
     /// `vere.txt` is missing. It only names the version of Vere that created the epoch.
     #[error("vere.txt is missing")]
     VereMissing,
-    /// An epoch has no complete snapshot to start from. A replay from an earlier state can still reach the epoch.
+    /// An epoch lacks a complete snapshot to start from. A replay from an earlier state can still reach the
+    /// epoch.
     #[error("there is no complete snapshot to start this epoch from")]
     SnapshotMissing,
     /// An epoch starts with a wrong event. The number of an epoch is that of the last event before it, so epoch 700
@@ -150,18 +151,18 @@ pub enum Problem {
         /// The number of this epoch: it should be `expected`.
         found: u64,
     },
-    /// An epoch has no events, although a later epoch exists. Only the newest epoch may be empty.
+    /// An epoch is empty, although a later epoch exists. Only the newest epoch may be empty.
     #[error("this epoch has no events, but only the newest epoch may be empty")]
     EmptyEpoch,
-    /// The log has no epoch.
+    /// The log contains no epoch.
     #[error("the log has no epoch")]
     NoEpoch,
-    /// The log's first data file has fewer events than the ship needs to boot.
+    /// The log's first data file contains fewer events than the ship needs to boot.
     #[error("the ship needs {life} events to boot, but the log's first data file ends with event {last}")]
     Life {
         /// Number of events that boot the ship.
         life: u32,
-        /// The last event in the file, or 0 if it has none.
+        /// The last event in the file, or 0 if the file contains no event.
         last: u64,
     },
     /// The value of an event cannot be decoded.
@@ -180,7 +181,8 @@ pub enum Problem {
         /// Number of pages that are zero.
         pages: usize,
     },
-    /// An event has no mug (31-bit hash of the state after the event), although an earlier event has one.
+    /// An event records no mug (31-bit hash of the state after the event), although an earlier event records
+    /// one.
     #[error("event {number} has no mug, although the earlier event {before} has one")]
     MugZero {
         /// The number of the event.
@@ -196,7 +198,7 @@ pub enum Problem {
         /// The text of the problem.
         why: String,
     },
-    /// An event has an earlier date than the event before it.
+    /// The date of an event is earlier than the date of the previous event.
     #[error("event {number} is dated before event {before}")]
     Date {
         /// The number of the event.
@@ -212,10 +214,10 @@ pub enum Problem {
         /// The other directory.
         other: String,
     },
-    /// A file has the name of an epoch's directory.
+    /// A regular file is named like an epoch's directory.
     #[error("this is a file, but has the name of an epoch's directory")]
     EpochIsFile,
-    /// Both the data file directly in `.urb/log` and the epochs have events. Vere reads only one of them.
+    /// Both the data file directly in `.urb/log` and the epochs contain events. Vere reads only one of them.
     #[error("both the flat log and the epochs have events, but Vere reads only one of them")]
     FlatAndEpochs,
     /// The migration to epochs is not finished.
@@ -227,7 +229,7 @@ pub enum Problem {
         /// The origin of the file or directory, such as an interrupted command.
         what: &'static str,
     },
-    /// Vere ended while it saved the live snapshot.
+    /// Vere was interrupted while it saved the live snapshot.
     #[error("Vere ended while it saved the live snapshot")]
     SnapshotPatch,
     /// The snapshot of an epoch does not end with the last event before the epoch.
@@ -238,7 +240,7 @@ pub enum Problem {
         /// The epoch's number.
         expected: u64,
     },
-    /// The live snapshot includes events that the log does not have: an epoch was removed, or the log was replaced by
+    /// The live snapshot includes events that the log lacks: an epoch was removed, or the log was replaced by
     /// an older one.
     #[error("the live snapshot includes events up to {event}, but the log ends with event {last}")]
     SnapshotAhead {
@@ -247,7 +249,7 @@ pub enum Problem {
         /// The log's last event.
         last: u64,
     },
-    /// The live snapshot is older than the newest epoch. Vere refuses such a pier.
+    /// The live snapshot is older than the newest epoch. Vere rejects such a pier.
     #[error(
         "the live snapshot includes events only up to {event}, but the newest epoch starts after event {epoch}"
     )]
@@ -257,7 +259,7 @@ pub enum Problem {
         /// The number of the newest epoch.
         epoch: u64,
     },
-    /// There is a lock file, but no process has the pier open.
+    /// There is a lock file, but no process is using the pier.
     #[error("the lock file is stale and is ignored: {why}")]
     StaleLock {
         /// The reason why the lock file is ignored.
@@ -296,7 +298,7 @@ pub enum Problem {
         /// The first event of the epoch.
         first: u64,
     },
-    /// An epoch has no complete snapshot, and no replay from an earlier state can reach the epoch.
+    /// An epoch lacks a complete snapshot, and no replay from an earlier state can reach the epoch.
     #[error(
         "there is no complete snapshot to start this epoch from, and no replay from an earlier state can reach it"
     )]
@@ -337,7 +339,8 @@ pub enum Problem {
         /// The format version in the meta pages.
         found: u32,
     },
-    /// A snapshot has all its files, but they cannot be loaded, or their state is not the one that the log recorded.
+    /// All files of a snapshot exist, but they cannot be loaded, or their state is not the one that the log
+    /// recorded.
     #[error("the snapshot is unusable: {why}")]
     SnapshotUnusable {
         /// The text of the defect.

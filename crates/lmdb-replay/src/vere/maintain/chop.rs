@@ -38,10 +38,11 @@ impl ChopOptions {
 
 /// Plans to remove all but the newest epochs.
 ///
-/// Later replays start at the oldest kept epoch. So it must have a complete snapshot of the state before its first
-/// event. If the snapshot does not show which event is its last one, there must also be a rock of that state.
+/// Later replays start at the oldest kept epoch. So that epoch must contain a complete snapshot of the state
+/// before its first event. If the snapshot's last event cannot be read from its files, there must also be a
+/// rock of that state.
 ///
-/// All kept epochs must be sound. To check this, every page and event of them is read.
+/// All kept epochs must be sound. To verify this, the function reads all their pages and events.
 ///
 /// The plan needs no free space. It also removes the leftovers of an interrupted `chop`, `roll` or `migrate`. It keeps
 /// the directory `chop`, in which Vere 2.x left the only copy of older events.

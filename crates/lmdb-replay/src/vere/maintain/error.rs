@@ -49,10 +49,10 @@ pub enum Refusal {
         /// The directory.
         path: PathBuf,
     },
-    /// The log is flat, that is, one data file has all events. The command needs epochs.
+    /// The log is flat, that is, one data file stores all events. The command needs epochs.
     #[error("the log has no epochs yet: run `migrate` first")]
     NotEpochs,
-    /// The log has no epoch.
+    /// The log contains no epoch.
     #[error("the log has no epoch: look for directories such as 0i0 in backups of .urb/log")]
     NoEpoch,
     /// A file or directory has a problem, which is not always corruption: `why` describes it. `verify` lists all
@@ -69,7 +69,7 @@ pub enum Refusal {
         "there is no complete snapshot in .urb/chk to start the new epoch from: start the ship, stop it, and try again"
     )]
     NoSnapshot,
-    /// Vere ended while it saved the live snapshot.
+    /// Vere was interrupted while it saved the live snapshot.
     #[error("the live snapshot was not saved completely: start the ship, stop it, and try again")]
     SnapshotPatch,
     /// The last event of the live snapshot is not the last event of the log.
@@ -83,7 +83,7 @@ pub enum Refusal {
         /// The log's last event.
         last: u64,
     },
-    /// The last event of the live snapshot is unknown, because its files have an unknown layout.
+    /// The last event of the live snapshot is unknown, because the layout of its files is unknown.
     #[error(
         "the last event of the live snapshot is unknown: if it is event {last}, pass `--snapshot-at {last}`"
     )]
@@ -91,7 +91,7 @@ pub enum Refusal {
         /// The log's last event.
         last: u64,
     },
-    /// The oldest epoch to keep has no complete snapshot of the state before its first event.
+    /// The oldest epoch to keep lacks a complete snapshot of the state before its first event.
     #[error(
         "epoch {epoch} has no complete snapshot of the state after event {epoch}, so no replay could start there: keep more epochs (`--keep`)"
     )]
@@ -99,7 +99,8 @@ pub enum Refusal {
         /// The number of the epoch.
         epoch: u64,
     },
-    /// The oldest epoch to keep has a snapshot, but the last event that the snapshot includes is unknown.
+    /// The oldest epoch to keep contains a snapshot, but the last event that the snapshot includes is
+    /// unknown.
     #[error(
         "the last event of the snapshot in epoch {epoch} is unknown, and there is no rock of event {epoch}: run `rock save -n {epoch}` first, or chop with the release of Vere that wrote the epoch"
     )]
@@ -110,13 +111,13 @@ pub enum Refusal {
     /// The number of epochs to keep is 0.
     #[error("the log needs an epoch, but the number of epochs to keep is 0: keep at least 1")]
     KeepNone,
-    /// No data file has the identity of the ship in its table META.
+    /// No data file records the identity of the ship in its table META.
     #[error("the identity of the ship is unknown: {why}")]
     NoIdentity {
         /// The text of the problem.
         why: String,
     },
-    /// A directory has a name that the command needs, but it is not left over from an interrupted command.
+    /// A directory occupies a path that the command needs, and is not left over from an interrupted command.
     #[error("{} already exists, and is not left over from an interrupted command: move it away", path.display())]
     InTheWay {
         /// The directory.
@@ -150,7 +151,7 @@ pub enum Refusal {
         /// The problem with the event.
         what: &'static str,
     },
-    /// The destination of a copy is among the files of its source.
+    /// The destination of a copy is inside the log, the snapshot or the rocks of its source.
     #[error("{} would be inside {}, which is a part of the source: choose another directory", path.display(), dir.display())]
     InsideSource {
         /// The directory that the command would create.

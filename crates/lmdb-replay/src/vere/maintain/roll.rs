@@ -53,20 +53,20 @@ pub enum SnapshotClaim {
     /// Read the number of the snapshot's last event from its files. If their layout is unknown, the plan fails with
     /// [`Refusal::SnapshotUnknown`].
     InFile,
-    /// Use this number if the layout of the snapshot's files is unknown. If the files show the number, it is read from
-    /// them, and this one is ignored.
+    /// Use this number if the layout of the snapshot's files is unknown. If the number can be read from the
+    /// files, this value is ignored.
     OfEvent(u64),
 }
 
 /// Plans a new epoch, which starts after the log's last event with a copy of the live snapshot.
 ///
-/// If the newest epoch has no event yet, the plan does not create another one.
+/// If the newest epoch is still empty, the plan does not create another one.
 ///
 /// # Errors
 ///
-/// [`Refusal`] if the newest epoch is corrupt, or if the live snapshot is incomplete or does not end with the log's last
-/// event.
-/// A leftover is refused as in [`plan_chop`](super::plan_chop), if it has a mount point or the target of a link.
+/// [`Refusal`] if the newest epoch is corrupt, or if the live snapshot is incomplete or does not end with the
+/// log's last event. A leftover is rejected as in [`plan_chop`](super::plan_chop), if it contains a mount
+/// point or the target of a link.
 pub fn plan_roll(pier: &Pier, options: RollOptions) -> Result<Plan, MaintainError> {
     if pier.disk_version() != DiskVersion::Epochs {
         return Err(Refusal::NotEpochs.into());

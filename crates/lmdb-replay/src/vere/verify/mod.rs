@@ -1,4 +1,4 @@
-//! Checks a pier against every invariant that does not need its kernel.
+//! Checks a pier against every invariant that can be checked without running its kernel.
 
 use std::fs;
 use std::io;
