@@ -27,6 +27,7 @@ pub enum Op {
     SyncDir,
     /// Create `LOCK` if it is missing, and lock it. If another handle holds the lock, do not wait, but fail with
     /// [`io::ErrorKind::WouldBlock`]. Otherwise, wait until no operation of a former holder can take effect any more.
+    /// If that takes too long, fail with [`io::ErrorKind::TimedOut`].
     Lock,
     /// Fill `names` with the names in the log's directory, in any order.
     List {

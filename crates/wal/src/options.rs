@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use samestep_replay_traits::Index;
 
-use crate::format::{NUMBER_LIMIT, RECORD_BYTES_LIMIT, SEGMENT_BYTES_LIMIT};
+use crate::format::{NUMBER_LIMIT, RECORD_BYTES_LIMIT, SEGMENT_BYTES_LIMIT, SEGMENT_BYTES_MIN};
 use crate::id::LogId;
 
 /// Options to open or create a log. Start from [`Options::default`] or [`Options::create`].
@@ -44,7 +44,8 @@ pub struct Options {
     /// would fill more than half of them.
     ///
     /// The first segment of a log has at most 1 MiB. After each one that was at least half full, the size grows fourfold,
-    /// up to this value.
+    /// up to this value or an eighth of the disk, whichever is less. If a segment does not fit on the disk, the log starts
+    /// a smaller one.
     pub segment_bytes: u64,
     /// Starts a new segment after this number of appends, even if the current one has free space. Meant for tests. A
     /// state record or snapshot mark counts as one append, and a batch as one per entry. Default: `None`, which starts
@@ -115,7 +116,7 @@ impl Options {
             _ => 0,
         };
         in_range("first_index", self.first_index.get() <= NUMBER_LIMIT)?;
-        let segment = (8 << 10..=SEGMENT_BYTES_LIMIT).contains(&self.segment_bytes);
+        let segment = (SEGMENT_BYTES_MIN..=SEGMENT_BYTES_LIMIT).contains(&self.segment_bytes);
         in_range("segment_bytes", segment && self.segment_bytes.is_multiple_of(8))?;
         in_range("force_rotate_every", self.force_rotate_every != Some(0))?;
         in_range("record_bytes_max", (1..=RECORD_BYTES_LIMIT).contains(&self.record_bytes_max))?;
@@ -320,9 +321,9 @@ impl fmt::Debug for SlowSync {
 pub enum TailModel {
     /// Drops all bytes after the last valid record, unless no torn write explains them: a single bit has flipped, or
     /// the defect is in a sector of 512 bytes that was provably written. Opening then fails, because the record was
-    /// probably durable and corrupted later. In a recycled segment, a flip within one of the last records can look torn if
-    /// that record has more than 512 bytes. It is then dropped, and counted in
-    /// [`RecoveryReport::dropped_bytes`](crate::RecoveryReport::dropped_bytes).
+    /// probably durable and corrupted later. In a recycled segment, a lost sector can look like a flip. Opening then
+    /// corrects the bit if a second checksum confirms that, and reports
+    /// [`TailFound::CorrectedBit`](crate::TailFound::CorrectedBit).
     /// [The tail rule](crate::guide::format#the-tail-rule) has the limits.
     Sector,
     /// Drops all bytes after the last valid record. If they are a durable record that was corrupted later, that record

@@ -1,5 +1,6 @@
 //! Dependencies between crates point down, and focused crates do not depend on each other.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use crate::tidy::Violation;
@@ -7,7 +8,37 @@ use crate::tidy::tree::{Edge, Package, Tree};
 
 /// Every dependency must be on the map in ARCHITECTURE.md.
 pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
-    tree.packages().iter().flat_map(check_package).chain(check_runner_library(tree)).collect()
+    let edges = tree.packages().iter().flat_map(check_package);
+    edges.chain(check_independence(tree)).chain(check_runner_library(tree)).collect()
+}
+
+/// The independent crates share only trait crates, whichever single edges the tables below allow.
+fn check_independence(tree: &Tree) -> Vec<Violation> {
+    let mut users: BTreeMap<&Path, Vec<&str>> = BTreeMap::new();
+    for name in INDEPENDENT {
+        let mut reached = BTreeSet::new();
+        let mut unvisited = vec![Path::new("crates").join(name)];
+        while let Some(dir) = unvisited.pop() {
+            let package = tree.packages().iter().find(|package| package.dir == dir);
+            for edge in package.iter().flat_map(|package| &package.edges) {
+                if !edge.is_dev && reached.insert(&*edge.to) {
+                    users.entry(&edge.to).or_default().push(name);
+                    unvisited.push(edge.to.clone());
+                }
+            }
+        }
+    }
+    let is_shared = |(dir, users): &(&Path, Vec<&str>)| users.len() > 1 && !is_trait(&dir.to_string_lossy());
+    let report = |(dir, users): (&Path, Vec<&str>)| {
+        let users = users.join(" and ");
+        let what = format!("{users} depend on this crate, but may share only trait crates: give each its own code");
+        Violation::new(&dir.join("Cargo.toml"), 1, what)
+    };
+    users.into_iter().filter(is_shared).map(report).collect()
+}
+
+fn is_trait(name: &str) -> bool {
+    name.ends_with("-traits")
 }
 
 /// Cargo has no dependencies of a single program, but rustc links only the crates that a library names.
@@ -53,7 +84,6 @@ fn forbids(from: Layer<'_>, edge: &Edge) -> Option<&'static str> {
 }
 
 fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
-    let is_trait = |name: &str| name.ends_with("-traits");
     let is_provider = |name: &str| name == "provider-adapters" || name.ends_with("-providers");
     match (from, to) {
         (_, "memory-providers" | "test-support") if is_dev => None,
@@ -73,7 +103,7 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
         // `interpose` defines functions of the C library, which a program can do only once.
         ("lane-runner", "replay-traits")
         | ("sim" | "guest", "interpose")
-        | ("tokio-providers" | "uring-rt" | "wal", "os-files")
+        | ("tokio-providers" | "uring-rt", "os-files")
         // A process has one mask for all its reports.
         | ("sim" | "lane-runner" | "compose" | "cli", "secrets") => None,
         ("lane-runner", _) => Some("lane-runner's library may depend on replay-traits and secrets only"),
@@ -109,6 +139,9 @@ impl<'a> Layer<'a> {
         }
     }
 }
+
+/// The five crates that can be used without each other.
+const INDEPENDENT: [&str; 5] = ["emission", "lmdb-replay", "sim", "uring-rt", "wal"];
 
 /// The crates with which the program `samestep-check` makes simulated runs.
 const SIMULATOR: [&str; 3] = ["guest", "memory-providers", "provider-traits"];

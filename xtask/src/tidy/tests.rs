@@ -147,6 +147,23 @@ fn only_the_named_crates_have_edges_of_their_own() {
 }
 
 #[test]
+fn independent_crates_share_only_trait_crates() {
+    let shared = "crates/os-files/Cargo.toml:1: uring-rt and wal depend on this crate";
+    let forbidden = "crates/wal/Cargo.toml:7: the dependency on samestep-os-files (";
+    for (to, expected) in [("replay-traits", &[][..]), ("os-files", &[shared, forbidden])] {
+        let user = |dir| manifest_with_edge(dir, "dependencies", to);
+        let files = [
+            ("crates/os-files/Cargo.toml", &*manifest("crates/os-files", "")),
+            ("crates/os-files/src/lib.rs", TIDY),
+            ("crates/uring-rt/Cargo.toml", &user("crates/uring-rt")),
+            ("crates/uring-rt/src/lib.rs", TIDY),
+            ("crates/wal/Cargo.toml", &user("crates/wal")),
+        ];
+        check(&files, expected);
+    }
+}
+
+#[test]
 fn only_the_program_of_the_runner_names_the_simulator() {
     let source = "//! Docs.\n#![forbid(unsafe_code)]\nuse samestep_guest::Program;\n";
     let package = ("crates/lane-runner/Cargo.toml", &*manifest("crates/lane-runner", ""));

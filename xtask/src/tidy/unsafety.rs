@@ -75,8 +75,8 @@ const MODULES: &[(&str, &[&str])] = &[
     ("crates/os-files/src", &["sys"]),
     // Forks a test.
     ("crates/test-support/src", &["fork"]),
-    // Maps sealed segments, and a page that a fork clears.
-    ("crates/wal/src", &["mmap", "fork_mark"]),
+    // Maps sealed segments and a page that a fork clears, and asks for leases and fences.
+    ("crates/wal/src", &["mmap", "fork_mark", "fcntl"]),
     // Opens an LMDB environment that another program may have open.
     ("crates/lmdb-log/src", &["env"]),
     // Reads and writes with LMDB itself, as another program would.

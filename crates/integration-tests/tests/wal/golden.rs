@@ -3,9 +3,10 @@
 
 use std::fmt::Write as _;
 
-use samestep_wal::{Index, NewRecord, OpenOutcome, Options, StateRecord, Wal};
+use samestep_wal::{Disk, FileName, Index, NewRecord, Op, OpenOutcome, Options, StateRecord, Wal};
 
 use crate::support::disk::{Image, SimDisk};
+use crate::support::hooked::Hooked;
 
 /// Formats rows of 16 bytes, without rows of zeros.
 fn dump(label: &str, bytes: &[u8]) -> String {
@@ -82,7 +83,30 @@ fn files_of_each_version_are_read() {
     assert_eq!(read("v1", OpenOutcome::Clean), include_str!("../../../wal/tests/golden/v1/expected.txt"));
     // Without an end stamp, the stale bytes after the last record may be the trace of a write.
     assert_eq!(read("v2", OpenOutcome::Recovered), include_str!("../../../wal/tests/golden/v2/expected.txt"));
-    assert_eq!(read("v2-stamps", OpenOutcome::Clean), include_str!("../../../wal/tests/golden/v2/expected.txt"));
+    for name in ["v2-stamps", "v2-checks"] {
+        assert_eq!(read(name, OpenOutcome::Clean), include_str!("../../../wal/tests/golden/v2/expected.txt"));
+    }
+    let expected = include_str!("../../../wal/tests/golden/v2-reserve/expected.txt");
+    assert_eq!(read("v2-reserve", OpenOutcome::Recovered), expected);
+}
+
+/// Release 0.3.0 wrote this log on ext4, and was killed. It has `wal.reserve`, and a stamp without a group check.
+#[test]
+fn a_killed_log_of_0_3_0_continues_on_a_full_disk() {
+    let disk = SimDisk::from_image(&golden_files("v2-reserve"));
+    let reserve = golden_files("v2-reserve").remove("wal.reserve").unwrap();
+    let shared = disk.clone();
+    // As with copy on write, no write succeeds while the old reserve exists.
+    let mut is_full = true;
+    let full = Hooked::wrap(disk, move |disk, op| {
+        is_full &= !matches!(op, Op::Remove { file: FileName::Reserve });
+        let is_refused = is_full && matches!(op, Op::WriteAt { .. });
+        if is_refused { Err(std::io::ErrorKind::StorageFull.into()) } else { disk.perform(op) }
+    });
+    let wal = full.open(Options::default().segment_bytes(4 * reserve.len() as u64));
+    let index = wal.append(b"next").unwrap();
+    wal.close().unwrap();
+    assert_eq!(Wal::open_on(shared, Options::default()).unwrap().0.last_index(), Some(index));
 }
 
 fn read(name: &str, outcome: OpenOutcome) -> String {
@@ -110,5 +134,5 @@ fn files_of_each_version_are_written() {
     write_golden(disk.clone());
     assert!(disk.image() == golden_files("v1"), "the bytes of version 1 are frozen");
     let image = continue_golden(&disk);
-    assert!(image == golden_files("v2-stamps"), "the bytes of version 2 are frozen");
+    assert!(image == golden_files("v2-checks"), "the bytes of version 2 are frozen");
 }

@@ -167,7 +167,7 @@ fn the_files_equal_those_of_an_async_log() {
 #[test]
 fn a_segment_that_cannot_be_filled_with_zeros_is_refused() {
     let world = MemoryWorld::new(1);
-    world.disk().set_capacity(100 << 10);
+    world.disk().set_capacity(7 << 10);
     let opened = world.block_on(async |world| open(&world, small().segment_bytes(1 << 20)).await);
     assert!(matches!(opened, Err(OpenError::NoSpace(_))), "{opened:?}");
 }

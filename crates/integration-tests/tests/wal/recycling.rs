@@ -1,7 +1,9 @@
 //! Segments in the files of pruned ones, direct writes, and the newest groups in memory.
 
+use std::sync::{Arc, Mutex};
+
 use samestep_test_support::size;
-use samestep_wal::{FileName, Index, Op, OpenError, OpenOutcome, Options, SegmentId, Wal};
+use samestep_wal::{Disk, FileName, Index, Op, OpenError, OpenOutcome, Options, SegmentId, Wal};
 
 use crate::model::{ByIndex, contents};
 use crate::support::disk::{Fault, FaultOn, Image, SimDisk, Tear, crash_images};
@@ -61,9 +63,9 @@ fn frames_that_are_forged_in_old_payloads_prove_nothing() {
     assert!(matches!(open(&image), Err(OpenError::Corrupt(_))));
 }
 
-/// One sector of the new record is lost, and the old one differs from it in one bit.
+/// One sector of the new record is lost, and the old one differs from it in one bit. The append then takes effect.
 #[test]
-fn a_stale_sector_that_resembles_a_flip_is_a_torn_write() {
+fn a_stale_sector_that_resembles_a_flip_is_corrected() {
     for bit in (0..512 * 8).step_by(size(397, 1)) {
         let (disk, mut payload) = (SimDisk::default(), vec![0xa5; 984]);
         let wal = recycle(&disk, &payload);
@@ -72,8 +74,58 @@ fn a_stale_sector_that_resembles_a_flip_is_a_torn_write() {
         wal.append(&payload).unwrap();
         let mut torn = disk.image();
         torn.get_mut(&third()).unwrap()[4608..5120].copy_from_slice(&before[&third()][4608..5120]);
-        assert_eq!(open(&torn).unwrap().next_index().get(), 3, "bit {bit}");
+        assert_eq!(open(&torn).unwrap().read(Index::new(3)).unwrap().payload, payload, "bit {bit}");
     }
+}
+
+/// The stale sector differs in one bit, and in a multiple of the polynomial of CRC-32, which that checksum cannot see.
+#[test]
+fn a_torn_record_whose_checksum_resembles_a_flip_is_dropped() {
+    let (disk, mut payload) = (SimDisk::default(), vec![0xa5; 984]);
+    let wal = recycle(&disk, &payload);
+    let (before, checksum) = (disk.image(), crc32fast::hash(&payload));
+    payload[600..].iter_mut().zip(0x1_db71_0641_u64.to_le_bytes()).for_each(|(byte, mask)| *byte ^= mask);
+    assert_eq!(crc32fast::hash(&payload), checksum);
+    payload[500] ^= 1;
+    wal.append(&payload).unwrap();
+    let mut torn = disk.image();
+    torn.get_mut(&third()).unwrap()[4608..5120].copy_from_slice(&before[&third()][4608..5120]);
+    assert_eq!(open(&torn).unwrap().next_index().get(), 3);
+}
+
+/// The second record is staged while the first is being written, so its frame does not prove that one durable.
+#[test]
+fn a_flip_in_the_group_before_the_last_is_reported() {
+    let disk = SimDisk::default();
+    recycle(&disk, b"old").close().unwrap();
+    let (handle, tickets) = (Arc::new(Mutex::new(None::<Wal<Hooked>>)), Arc::new(Mutex::new(Vec::new())));
+    let (appender, kept) = (Arc::clone(&handle), Arc::clone(&tickets));
+    let hooked = Hooked::wrap(disk.clone(), move |disk, op| {
+        if let Some(wal) = appender.lock().unwrap().take_if(|_| matches!(op, Op::WriteAt { .. })) {
+            kept.lock().unwrap().push(wal.append_ticket(b"second").unwrap());
+        }
+        disk.perform(op)
+    });
+    let wal = hooked.open(small());
+    *handle.lock().unwrap() = Some(wal.clone());
+    wal.append(&[0xa5; 3000]).unwrap();
+    wal.sync().unwrap();
+    assert_eq!(std::mem::take(&mut *tickets.lock().unwrap()).len(), 1);
+    let mut image = disk.image();
+    image.get_mut(&third()).unwrap()[5500] ^= 1;
+    assert!(matches!(open(&image), Err(OpenError::Corrupt(_))));
+}
+
+#[test]
+fn a_prune_removes_the_free_files_that_an_earlier_one_has_kept() {
+    let disk = SimDisk::default();
+    let (wal, _) = Wal::open_on(disk.clone(), small().force_rotate_every(1)).unwrap();
+    (0..12).for_each(|_| _ = wal.append(b"entry").unwrap());
+    let free_files = [9, 9, 11].map(|through| {
+        wal.prune_through(Index::new(through)).unwrap();
+        disk.image().keys().filter(|name| name.starts_with("free-")).count()
+    });
+    assert_eq!(free_files, [9, 9, 3]);
 }
 
 /// The write stops within the sector of its header, after which the old record differs in one bit.
@@ -229,8 +281,7 @@ fn free_files_go_at_an_open_or_on_a_full_disk() {
 
     let kind = std::io::ErrorKind::StorageFull;
     disk.set_fault(Some(Fault { on: FaultOn::Write, at: 0, more: 0, kind, lands: 0 }));
-    wal.append(b"refused").unwrap_err();
-    wal.prune_through(Index::new(5)).unwrap();
+    wal.append(b"in their space").unwrap();
     assert_eq!(free(&disk), 0);
 }
 

@@ -376,3 +376,18 @@ fn transient_emfile_leaves_the_log_usable() {
     }
     assert!(refused > 5, "the lack is felt: {refused}");
 }
+
+/// Each power cut undoes the truncation of the segment that the last recovery has sealed.
+#[test]
+fn segments_that_power_cuts_left_untruncated_give_way() {
+    let mut world = MemoryWorld::new(1);
+    for next in 1..30 {
+        world.disk().set_capacity(8 << 20);
+        world.block_on(|providers| async move {
+            let options = small().segment_bytes(1 << 20);
+            let (mut wal, _) = AsyncWal::open(providers.storage().clone(), "log", options).await.unwrap();
+            assert_eq!(wal.append(&vec![7; 50_000]).await.unwrap(), Index::new(next));
+        });
+        world = world.power_cut();
+    }
+}

@@ -60,15 +60,15 @@ pub struct Metadata {
     pub id: Option<u64>,
     /// The number of hard links, as in `st_nlink`. `None` if the implementation does not count them.
     pub links: Option<u64>,
+    /// The space that the file occupies on the device, in bytes. Holes occupy none. `None` if the implementation does not
+    /// report this.
+    pub allocated: Option<u64>,
     /// Only for samestep-guest.
     #[doc(hidden)]
     pub owner: Option<Owner>,
     /// Only for samestep-guest: when the bytes or the metadata were last changed, as in `st_ctime`.
     #[doc(hidden)]
     pub changed: Option<SystemTime>,
-    /// Only for samestep-guest: the number of bytes that are not in holes.
-    #[doc(hidden)]
-    pub allocated: Option<u64>,
 }
 
 impl Metadata {

@@ -99,13 +99,14 @@ pub trait StorageProvider: Clone + 'static {
     ///
     /// An operation can continue after its future, its file or its runtime was dropped. On io_uring, a direct write can
     /// even continue after its process was killed or has exited. So this call returns only when each change has ended
-    /// that the former holder's provider had in flight when the lock was released. Take the lock before you read what
-    /// a former holder may have written, and begin no change after you have dropped it.
+    /// that the former holder had in flight when the lock was released. On real files, that includes each change that
+    /// another shard or provider of its process began under the lock. Take the lock before you read what a former holder may have written, and begin
+    /// no change after you have dropped it. [`Self::unlock`] spares the next holder the wait.
     ///
     /// # Errors
     ///
-    /// [`WouldBlock`](io::ErrorKind::WouldBlock) at once if the lock is held. On real files, also if the former
-    /// holder's changes have not ended within 10 s.
+    /// [`WouldBlock`](io::ErrorKind::WouldBlock) immediately if the lock is held. On real files,
+    /// [`TimedOut`](io::ErrorKind::TimedOut) if the former holder's changes have not ended within 10 s.
     fn lock(&self, path: &Path) -> impl Future<Output = io::Result<Self::Lock>> + use<Self>;
 
     /// Like [`Self::lock`], but for an existing directory. An operator can remove a lock file by mistake, but hardly that.
@@ -115,6 +116,12 @@ pub trait StorageProvider: Clone + 'static {
         _path: &Path,
     ) -> impl Future<Output = io::Result<Option<Self::Lock>>> + use<Self> {
         async { Ok(None) }
+    }
+
+    /// Releases a lock whose holder has awaited each change that the lock protects. Unlike after a drop, the next holder
+    /// then does not wait for other changes, such as writes to unrelated files. The default drops the lock.
+    fn unlock(&self, lock: Self::Lock) {
+        drop(lock);
     }
 
     /// The total and available space on the device that holds the root directory.
@@ -333,7 +340,8 @@ pub trait File: Clone + 'static {
     /// Whether this is the only open file for these bytes: no other `open` and no mapping, of any process, has them. Ask
     /// before you overwrite a file that another program may be copying.
     ///
-    /// Returns `false` if that is unknown, which is the default. On real files, it is known only on Linux, to the owner.
+    /// Returns `false` if that is unknown, which is the default. On real files, it is known only to the file's owner, on
+    /// Linux with ext4, XFS, btrfs, F2FS, ZFS or tmpfs.
     fn is_exclusive(&self) -> bool {
         false
     }

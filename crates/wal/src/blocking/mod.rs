@@ -139,6 +139,7 @@ impl<D: Disk + Send + 'static> Wal<D> {
             }
             opening.finish()
         })?;
+        log.fit_disk(disk.total_bytes());
         if disk.has_block_ops() {
             log.use_block_ops(advise_huge_pages);
         }

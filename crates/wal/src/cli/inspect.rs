@@ -117,6 +117,7 @@ fn plan_of(report: &RecoveryReport) -> String {
     let bytes = report.dropped_bytes;
     match report.tail {
         TailFound::Empty | TailFound::StrayBit => {}
+        TailFound::CorrectedBit => steps.push("a flipped bit corrected".to_owned()),
         TailFound::Torn => steps.push(format!("{bytes} bytes of a torn write dropped")),
         TailFound::Unexplained => {
             steps.push(format!("{bytes} bytes of a torn write or a corrupt record dropped"));

@@ -159,6 +159,10 @@ impl Disk for Locked {
     fn reader(&self) -> Self {
         Self(self.0.reader())
     }
+
+    fn total_bytes(&mut self) -> Option<u64> {
+        self.0.total_bytes()
+    }
 }
 
 /// Locks the log until the result is dropped, and makes its directory entries durable.

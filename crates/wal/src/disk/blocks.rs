@@ -4,6 +4,7 @@ use std::io;
 use std::ops::Range;
 
 use samestep_provider_traits::{Metadata, Space};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::format::{BLOCK_BYTES, BLOCK_END, to_usize};
 
@@ -48,6 +49,12 @@ pub(super) fn aligned_zeros(range: &Range<u64>) -> (Vec<u8>, usize) {
     let zeros = vec![0; to_usize(ZEROS_BYTES.min(range.end - range.start)) + BLOCK_BYTES];
     let first = zeros.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
     (zeros, first)
+}
+
+/// Contents for a reserve whose allocation has left a hole, as on ZFS. Such a file system may also compress zeros.
+pub(super) fn incompressible(len: u64) -> Vec<u8> {
+    let words = (0..len.div_ceil(8)).map(|number| xxh3_64(&number.to_le_bytes()));
+    words.flat_map(u64::to_le_bytes).take(to_usize(len)).collect()
 }
 
 /// Fails if the disk with `space` is too full to keep a pruned file of `len` bytes beside `kept` others.

@@ -7,11 +7,14 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustix::fs::{Access, AtFlags, Dir, Mode, OFlags};
 use rustix::io::Errno;
 use rustix::process::{getegid, geteuid, getgid, getuid};
+use samestep_provider_traits::Space;
 
+use crate::disk::fcntl;
 use crate::disk::owner::OwnerProcess;
 
 /// An open directory. Clones share the descriptor.
@@ -98,6 +101,13 @@ impl Directory {
         super::ignore_unsupported_fsync(self.0.sync_all())
     }
 
+    /// The space on the directory's file system.
+    pub(crate) fn space(&self) -> io::Result<Space> {
+        let found = rustix::fs::fstatvfs(&*self.0)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
+        Ok(Space::new(bytes(found.f_blocks), bytes(found.f_bavail)))
+    }
+
     /// The parent directory.
     pub(crate) fn parent(&self) -> io::Result<Self> {
         self.reopen("..")
@@ -157,7 +167,7 @@ impl DirectoryLock {
         let own = directory.open_with(".", OFlags::RDONLY | OFlags::DIRECTORY)?;
         match take(&own) {
             Ok(()) => lock.directory = Some(own),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(error),
+            Err(error) if is_contended(&error) => return Err(error),
             // Some network file systems cannot lock directories. There, only `LOCK` protects the log.
             Err(_) => {}
         }
@@ -229,10 +239,28 @@ pub fn is_in_use(dir: &Path) -> io::Result<bool> {
 
 fn take(file: &File) -> io::Result<()> {
     match file.try_lock() {
-        Ok(()) => samestep_os_files::wait_for_fence(file),
+        Ok(()) => wait_while(|| fcntl::is_fenced(file), FENCE_TIMEOUT),
         Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
         Err(TryLockError::Error(error)) => Err(error),
     }
+}
+
+/// Fails with [`io::ErrorKind::TimedOut`] if `is_waiting` is still true after `timeout`.
+#[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "a wait in the kernel would have no time limit")]
+fn wait_while(is_waiting: impl Fn() -> bool, timeout: Duration) -> io::Result<()> {
+    let began = std::time::Instant::now();
+    while is_waiting() {
+        if began.elapsed() >= timeout {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        std::thread::sleep(Duration::from_millis(2));
+    }
+    Ok(())
+}
+
+/// Whether a lock was refused because of its present or former holder.
+pub(super) fn is_contended(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
 }
 
 /// Repeats a call that a signal interrupted.
@@ -271,6 +299,8 @@ impl LazyDirectory {
 
 /// The mode of a new directory for records.
 pub(super) const PRIVATE_MODE: u32 = 0o700;
+/// How long an open waits for the writes of a former log.
+const FENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
@@ -285,6 +315,12 @@ mod tests {
         let directory = Directory::open("/proc".as_ref()).unwrap();
         assert!(directory.0.sync_all().is_err());
         directory.sync().unwrap();
+    }
+
+    #[test]
+    fn a_fence_that_stays_is_a_timeout() {
+        let error = super::wait_while(|| true, std::time::Duration::from_millis(3)).unwrap_err();
+        assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
     }
 
     /// A process that is being started holds copies of all descriptors. They must not keep a log locked.

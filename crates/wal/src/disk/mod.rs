@@ -2,6 +2,8 @@
 
 mod blocks;
 pub(crate) mod directory;
+#[cfg_attr(target_os = "linux", expect(unsafe_code, reason = "only `fcntl` has leases and fences"))]
+mod fcntl;
 #[expect(unsafe_code, reason = "only the kernel and the C library know when the process forks or exits")]
 pub(crate) mod fork_mark;
 mod links;
@@ -33,8 +35,8 @@ pub trait Disk {
     /// # Errors
     ///
     /// Returns the operating system's error. The kind must be exact: `NotFound` for a missing file, `WouldBlock` for
-    /// a lock that is held, `StorageFull` or `QuotaExceeded` if there is no space. Repeat interrupted calls instead
-    /// of reporting them.
+    /// a lock that is held, `TimedOut` if the writes of its former holder do not end, and `StorageFull` or
+    /// `QuotaExceeded` if there is no space. Repeat interrupted calls instead of reporting them.
     fn perform(&mut self, op: &mut Op) -> io::Result<u64>;
 
     /// Returns another handle to the same directory, without open files and without the lock. The new handle is used to
@@ -46,6 +48,12 @@ pub trait Disk {
     /// The content of a sealed segment (any except the newest), if this disk holds it in memory. Readers then use it
     /// instead of reading the file.
     fn in_memory(&self, _segment: SegmentId) -> Option<Bytes> {
+        None
+    }
+
+    /// The size of the device in bytes, or `None` if it is unknown, which is the default. A segment takes at most an eighth
+    /// of it. The log calls this once per open, after [`Op::Lock`].
+    fn total_bytes(&mut self) -> Option<u64> {
         None
     }
 

@@ -10,7 +10,7 @@ use std::task::Poll;
 use samestep_provider_traits::{File, IoBufMut, Metadata, NewEntry, OpenOptions, StorageProvider};
 
 use crate::disk::blocks::{Direct, check_unused};
-use crate::disk::directory::PRIVATE_MODE;
+use crate::disk::directory::{PRIVATE_MODE, is_contended};
 use crate::disk::links::NameCheck;
 use crate::disk::owner::OwnerProcess;
 use crate::disk::shared_files::{SharedFile, SharedFiles};
@@ -30,6 +30,8 @@ pub(crate) struct ProviderDisk<S: StorageProvider> {
     is_reader: bool,
     /// The locks on the file `LOCK` and on the directory.
     locks: Vec<S::Lock>,
+    /// Number of operations that have begun, and have not been awaited to their end.
+    unfinished: usize,
     owner: OwnerProcess,
     is_read_only: bool,
     /// The log may be created, so the directory may be empty.
@@ -64,6 +66,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
             shared,
             is_reader: false,
             locks: Vec::new(),
+            unfinished: 0,
             owner,
             is_read_only: false,
             may_create: false,
@@ -72,14 +75,21 @@ impl<S: StorageProvider> ProviderDisk<S> {
     }
 
     /// Makes the directory read-only: syncs and the lock then succeed without any effect.
-    pub(crate) fn read_only(self) -> Self {
-        Self { is_read_only: true, ..self }
+    pub(crate) fn read_only(mut self) -> Self {
+        self.is_read_only = true;
+        self
     }
 
     /// Another handle to the same directory, without open files and without the lock.
     pub(crate) fn reader(&self) -> Self {
-        let disk = Self::of(self.storage.clone(), self.dir.clone(), self.owner, Rc::clone(&self.shared));
-        Self { is_reader: true, is_read_only: true, ..disk }
+        let mut disk = Self::of(self.storage.clone(), self.dir.clone(), self.owner, Rc::clone(&self.shared));
+        disk.is_reader = true;
+        disk.read_only()
+    }
+
+    /// The size of the device in bytes, if it is known.
+    pub(crate) async fn total_bytes(&self) -> Option<u64> {
+        self.storage.space().await.ok().map(|space| space.total)
     }
 
     /// The first step of each public call, which may end without any I/O. Yields once if the task's budget is spent.
@@ -118,16 +128,18 @@ impl<S: StorageProvider> ProviderDisk<S> {
         if let Err(inherited) = self.owner.check() {
             return (op, Err(io::Error::other(inherited)));
         }
-        match op {
+        // If this future is dropped, the count stays, because the operation may continue.
+        self.unfinished += 1;
+        let performed = match op {
             Op::ReadAt { file, offset, buf } => {
                 let (buf, outcome) = self.read_at(file, offset, buf).await;
                 (Op::ReadAt { file, offset, buf }, outcome)
             }
             Op::WriteAt { file, offset, buf } => {
-                let Ok(handle) = self.file(file) else {
-                    return (Op::WriteAt { file, offset, buf }, Err(not_open(file)));
+                let (outcome, buf) = match self.file(file) {
+                    Ok(handle) => handle.write_all_at(buf, offset).await,
+                    Err(error) => (Err(error), buf),
                 };
-                let (outcome, buf) = handle.write_all_at(buf, offset).await;
                 let outcome = outcome.map(|()| buf.len() as u64);
                 (Op::WriteAt { file, offset, buf }, outcome)
             }
@@ -146,7 +158,12 @@ impl<S: StorageProvider> ProviderDisk<S> {
                 let outcome = self.perform_without_buffer(&op).await;
                 (op, outcome)
             }
+        };
+        self.unfinished -= 1;
+        if matches!(performed.0, Op::Close { file: FileName::Lock }) {
+            self.unlock();
         }
+        performed
     }
 
     async fn perform_without_buffer(&mut self, op: &Op) -> io::Result<u64> {
@@ -210,9 +227,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
                 self.fill_zeros(*file, *offset..offset + len).await.map(|()| 0)
             }
             Op::Allocate { file, len } | Op::WriteZeros { file, len, may_be_hole: true } => {
-                self.file(*file)?.allocate(*len).await?;
-                self.expect_len(*file, *len);
-                Ok(0)
+                self.allocate(*file, *len).await.map(|()| 0)
             }
             Op::Recycle { id, kept } => self.recycle(*id, *kept).await,
             Op::Rename { from, to } => self.rename(*from, *to).await.map(|()| 0),
@@ -223,10 +238,6 @@ impl<S: StorageProvider> ProviderDisk<S> {
             Op::Remove { file } => {
                 self.files.remove(file);
                 self.storage.remove(&self.path(*file)).await.map(|()| 0)
-            }
-            Op::Close { file: FileName::Lock } => {
-                self.locks.clear();
-                Ok(0)
             }
             Op::Close { file } => match self.files.remove(file) {
                 Some(Handle { role: Role::Shared(shared), .. }) if Rc::strong_count(&shared) > 1 => Ok(0),
@@ -268,13 +279,22 @@ impl<S: StorageProvider> ProviderDisk<S> {
             }
         }
         let of_file = self.storage.lock(&self.path(FileName::Lock)).await?;
-        let of_directory = match self.storage.lock_directory(&self.dir).await {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(error),
+        self.locks.push(of_file);
+        match self.storage.lock_directory(&self.dir).await {
+            Err(error) if is_contended(&error) => return Err(error),
             // Some network file systems cannot lock directories. There, only `LOCK` protects the log.
-            outcome => outcome.ok().flatten(),
-        };
-        self.locks = [of_file].into_iter().chain(of_directory).collect();
+            outcome => self.locks.extend(outcome.ok().flatten()),
+        }
         Ok(())
+    }
+
+    /// Releases the locks. The next open waits for changes in flight only if one of them may belong to this log.
+    fn unlock(&mut self) {
+        for lock in self.locks.drain(..) {
+            if self.unfinished == 0 {
+                self.storage.unlock(lock);
+            }
+        }
     }
 
     /// Makes the names in a directory durable, if the file system supports that.
@@ -347,6 +367,12 @@ impl<S: StorageProvider> ProviderDisk<S> {
 
     fn path(&self, file: FileName) -> PathBuf {
         self.dir.join(file.to_string())
+    }
+}
+
+impl<S: StorageProvider> Drop for ProviderDisk<S> {
+    fn drop(&mut self) {
+        self.unlock();
     }
 }
 

@@ -345,6 +345,10 @@ impl Disk for StdDisk {
         self.shared.maps.get(segment)
     }
 
+    fn total_bytes(&mut self) -> Option<u64> {
+        self.directory.get().and_then(Directory::space).ok().map(|space| space.total)
+    }
+
     fn has_block_ops(&self) -> bool {
         true
     }

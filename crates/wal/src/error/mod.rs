@@ -25,10 +25,12 @@ pub enum OpenError {
     #[error("there is no log in the directory: check the path, or create a log with `Wal::open_or_create`")]
     NotFound,
     /// The log is open in another process, or through another handle in this one. Try again when it is closed.
-    ///
-    /// If that log has ended but its disk still performs one of its writes, opening first waits up to 10 s for the write.
     #[error("the log is already open, in another process or through another handle: close it there first")]
     Locked,
+    /// The log's former owner has ended without a close, and one of its writes has not ended within 10 s. Nothing was
+    /// written. Try again when the disk responds.
+    #[error("a write of the log's former owner has not ended within 10 s: check the disk, and try again")]
+    LockTimeout,
     /// A file does not belong to the log that [`Options::log_id`](crate::Options::log_id) names, or the directory has
     /// files of two logs. Nothing was written.
     #[error("{file} belongs to log {found}, not to {expected}: open another directory, or restore the file")]

@@ -2,7 +2,8 @@
 
 use samestep_replay_traits::Index;
 
-use crate::format::frame::{FrameKey, STAMP_BYTES};
+use crate::format::frame::{FrameKey, GroupCheck, STAMP_BYTES, TRAILER_BYTES};
+use crate::format::{to_u64, to_usize};
 use crate::id::{LogId, Lsn, SegmentId};
 use crate::log::MARK_BYTES;
 use crate::read::segment_index::SegmentIndex;
@@ -90,14 +91,21 @@ impl Active {
         self.end + bytes + MARK_BYTES <= self.capacity
     }
 
-    /// The end stamp of the open group. The space of the closing mark has room for it, and that mark needs none.
-    pub(super) fn stamp(&self) -> Option<[u8; 8]> {
-        (self.is_recycled && !self.ends_with_mark).then(|| self.key.stamp(self.end))
+    /// The end stamp and the check of the open group, which consists of `frames`. The space of the closing mark has room
+    /// for them, and that mark needs none.
+    pub(super) fn trailer(&self, frames: &[u8]) -> Option<[u8; TRAILER_BYTES]> {
+        (self.is_recycled && !self.ends_with_mark).then(|| {
+            let mut trailer = [0; TRAILER_BYTES];
+            let (stamp, check) = trailer.split_at_mut(to_usize(STAMP_BYTES));
+            stamp.copy_from_slice(&self.key.stamp(self.end));
+            check.copy_from_slice(&GroupCheck::of(frames, self.end, self.durable).encode(self.key));
+            trailer
+        })
     }
 
     /// The end of the write of a group that ends at `end`.
     pub(super) fn stamped(&self, end: u64) -> u64 {
-        if self.is_recycled { self.capacity.min(end + STAMP_BYTES) } else { end }
+        if self.is_recycled { self.capacity.min(end + to_u64(TRAILER_BYTES)) } else { end }
     }
 
     #[inline]

@@ -1,6 +1,6 @@
 //! The write buffer, and the encoding of frames into it.
 
-use crate::format::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameKey, Kind};
+use crate::format::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameKey, Kind, TRAILER_BYTES};
 use crate::format::{ALIGN, BLOCK_BYTES, BLOCK_END, to_u64, to_usize};
 use crate::log::Active;
 
@@ -83,12 +83,13 @@ impl WriteBuffer {
         self.advise.is_some() && to_u64(self.lead) == active.written % BLOCK_END && fits
     }
 
-    /// Takes the frames of the open group of `active` with their stamp, and opens an empty group.
+    /// Takes the frames of the open group of `active` with their trailer, and opens an empty group.
     pub(super) fn take(&mut self, active: &Active) -> Vec<u8> {
         let start = self.start;
+        let trailer = active.trailer(self.bytes());
         let mut taken = self.swap(active.end);
         taken.drain(..start);
-        taken.extend(active.stamp().iter().flatten());
+        taken.extend(trailer.iter().flatten());
         taken
     }
 
@@ -96,8 +97,9 @@ impl WriteBuffer {
     /// of the first block.
     pub(super) fn take_blocks(&mut self, active: &Active) -> (Vec<u8>, usize) {
         let first = self.start - self.lead;
+        let trailer = active.trailer(self.bytes());
         let mut taken = self.swap(active.end);
-        taken.extend(active.stamp().iter().flatten());
+        taken.extend(trailer.iter().flatten());
         let padding = (taken.len() - first).wrapping_neg() % BLOCK_BYTES;
         taken.extend_from_slice(&[0; BLOCK_BYTES][..padding]);
         (taken, first)
@@ -144,7 +146,7 @@ impl WriteBuffer {
             return std::mem::replace(&mut self.open, recycled);
         }
         // The next group is probably as large as this one.
-        let fresh = if usable_bytes(&recycled) >= known.min(HUGE_PAGE_BYTES) + BLOCK_BYTES {
+        let fresh = if usable_bytes(&recycled) >= known.min(HUGE_PAGE_BYTES) + AFTER_FRAMES_BYTES {
             recycled
         } else {
             self.allocate(known.min(HUGE_PAGE_BYTES))
@@ -158,7 +160,7 @@ impl WriteBuffer {
     /// Ensures that `bytes` and the zeros after them fit in an aligned buffer. `Vec` would move it to any address.
     #[inline]
     fn reserve(&mut self, bytes: usize) {
-        if self.advise.is_some() && self.open.capacity() - self.open.len() < bytes + BLOCK_BYTES {
+        if self.advise.is_some() && self.open.capacity() - self.open.len() < bytes + AFTER_FRAMES_BYTES {
             self.grow(bytes);
         }
     }
@@ -185,7 +187,7 @@ impl WriteBuffer {
 
     /// A buffer for at least `bytes` and the zeros after them.
     fn allocate(&self, bytes: usize) -> Vec<u8> {
-        let usable = (bytes + BLOCK_BYTES).next_power_of_two().max(4 * BLOCK_BYTES);
+        let usable = (bytes + AFTER_FRAMES_BYTES).next_power_of_two().max(4 * BLOCK_BYTES);
         let mut buf = vec![0; usable + alignment(usable)];
         if let Some(advise) = self.advise.filter(|_| usable >= HUGE_PAGE_BYTES) {
             let first = aligned_position(&buf);
@@ -242,6 +244,8 @@ pub(super) fn distance(bytes: u64) -> u32 {
     u32::try_from(bytes / ALIGN).expect("a segment must be shorter than 32 GiB")
 }
 
+/// Room for the trailer of a group, and for the zeros up to the end of its block.
+const AFTER_FRAMES_BYTES: usize = TRAILER_BYTES + BLOCK_BYTES;
 const HUGE_PAGE_BYTES: usize = 2 << 20;
 /// Zeros up to the next multiple of 8.
 const PADDING: [u8; 7] = [0; 7];

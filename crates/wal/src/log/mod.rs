@@ -11,7 +11,7 @@ use samestep_replay_traits::Index;
 
 use crate::error::{Failure, RestartError};
 use crate::format::frame::FRAME_HEADER_BYTES;
-use crate::format::{ALIGN, BLOCK_END, Meta, NUMBER_LIMIT, to_u64, to_usize};
+use crate::format::{ALIGN, BLOCK_END, Meta, NUMBER_LIMIT, SEGMENT_BYTES_MIN, to_u64, to_usize};
 use crate::id::{LogId, Lsn, SegmentId};
 use crate::op::{DiskError, FileName, Op};
 use crate::options::{CommitPolicy, Options};
@@ -75,6 +75,10 @@ pub struct Log {
     has_failed_write: bool,
     commits: CommitRequests,
     rotator: Rotator,
+    /// [`Options::segment_bytes`], or less on a small disk.
+    segment_bytes_max: u64,
+    /// See [`Start::untrimmed`].
+    untrimmed: Vec<(SegmentId, u64)>,
     spare: Spare,
     /// Number of further segments that may be recycled files. It depends only on the calls, and not on the disk or on
     /// readers, so that equal calls leave equal bytes.
@@ -100,15 +104,12 @@ impl Log {
         pending_ops.discard(start.discard);
         pending_ops.removals.add(start.removals);
         pending_ops.set_meta_dirty(start.meta_is_stale);
-        for (id, len) in start.trims {
-            let file = FileName::Segment(id);
-            for op in [Op::Open { file }, Op::SetLen { file, len }, Op::Close { file }] {
-                pending_ops.push_optional(op);
-            }
-        }
+        pending_ops.trim(start.trims);
         let recoveries = start.requested.as_ref().is_some_and(|request| request.is_recovery).into();
         Self {
             buffer: WriteBuffer::new(options.group_bytes_max()),
+            segment_bytes_max: options.segment_bytes,
+            untrimmed: start.untrimmed,
             options,
             log_id: start.log_id,
             active: start.active,
@@ -139,6 +140,15 @@ impl Log {
         }
     }
 
+    /// Limits new segments to an eighth of a disk of `total_bytes`, because one live entry keeps its whole segment. A
+    /// file system without a limit reports 0. Call this before the first operation.
+    pub(crate) fn fit_disk(&mut self, total_bytes: Option<u64>) {
+        if let Some(total @ 1..) = total_bytes {
+            let eighth = total / 8 / BLOCK_END * BLOCK_END;
+            self.segment_bytes_max = self.options.segment_bytes.min(eighth.max(SEGMENT_BYTES_MIN));
+        }
+    }
+
     fn has_block_ops(&self) -> bool {
         self.tail.is_some()
     }
@@ -156,7 +166,7 @@ impl Log {
             return Ok(());
         }
         let removals = self.retention.prune(first, self.active.id);
-        let free_max = removals::free_files_max(removals.len() / 2, self.options.segment_bytes);
+        let free_max = removals::free_files_max(removals.len() / 2, self.segment_bytes_max);
         if !removals.is_empty() && self.options.commit.is_durable_on_return() {
             // The next segment may be a file that is being filled with zeros.
             self.recycled_left = self.recycled_left.max(free_max + 1);
@@ -444,6 +454,9 @@ pub(crate) struct Start {
     pub(crate) has_reserve: bool,
     /// Sealed segments that still have stale bytes, with their right lengths.
     pub(crate) trims: Vec<(SegmentId, u64)>,
+    /// The same for the other sealed segments that are longer than their records. They may have dropped bytes, so they
+    /// are truncated only on a full disk.
+    pub(crate) untrimmed: Vec<(SegmentId, u64)>,
     pub(crate) meta_next_sequence: u64,
     pub(crate) meta_file_exists: bool,
     pub(crate) meta_is_stale: bool,

@@ -236,6 +236,11 @@ impl Log {
         {
             return Some(maintenance);
         }
+        if self.awaits_removals()
+            && let Some(removal) = self.pending_ops.next_removal()
+        {
+            return Some(removal);
+        }
         if let Some(op) = self.next_rotation_op() {
             return Some((InFlight::Rotate, op));
         }
@@ -362,14 +367,14 @@ impl Log {
                 self.rotator.cancel_request();
             }
             InFlight::Rotate => {
-                let (id, free) = self.rotator.abandon();
-                self.pending_ops.removals.add(free.into_iter().collect());
-                self.pending_ops.discard(Some(id));
-                if cause.is_no_space() && self.recover_in_place() {
+                if self.abandon_rotation(cause.is_no_space()) {
                     return Ok(());
                 }
             }
-            _ => self.pending_ops.stall(),
+            _ => {
+                self.pending_ops.stall();
+                self.cancel_retry();
+            }
         }
         Err(failure(cause))
     }

@@ -147,6 +147,14 @@ impl PendingOps {
         self.optional.push_back(op);
     }
 
+    /// Truncates each of these sealed segments to its length, as optional work.
+    pub(super) fn trim(&mut self, segments: Vec<(SegmentId, u64)>) {
+        for (id, len) in segments {
+            let file = FileName::Segment(id);
+            self.optional.extend([Op::Open { file }, Op::SetLen { file, len }, Op::Close { file }]);
+        }
+    }
+
     pub(super) fn set_meta_dirty(&mut self, is_dirty: bool) {
         self.meta.is_dirty |= is_dirty;
     }

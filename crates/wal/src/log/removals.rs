@@ -43,8 +43,17 @@ impl Removals {
         self.files.extend(files);
     }
 
-    /// Like [`Self::add`], but the first segments become free files instead, until there are `free_max`.
+    /// Like [`Self::add`], but the first segments become free files instead, until there are `free_max`. Free files
+    /// beyond that number are removed.
     pub(super) fn add_pruned(&mut self, mut files: Vec<FileName>, free_max: usize) {
+        if files.is_empty() {
+            return;
+        }
+        if self.free.len() + self.to_recycle.len() > free_max {
+            self.cancel_recycling();
+            let excess = self.free.split_off(free_max.min(self.free.len()));
+            files.extend(excess.iter().map(|free| FileName::Free(free.id)));
+        }
         let recycles = !self.lacks_space && self.files.is_empty();
         files.retain(|file| match *file {
             FileName::Segment(id) if recycles && self.free.len() + self.to_recycle.len() < free_max => {

@@ -1,6 +1,7 @@
 //! The file `wal.reserve`, whose space lets an open and a prune write on a full disk.
 //!
-//! Both only overwrite, but with copy on write that needs space too. Appends never get the reserve.
+//! Both only overwrite, but with copy on write that needs space too. An append gets the reserve only if the log has no
+//! entry, because its new segment then frees the old one.
 
 use crate::log::Log;
 use crate::op::{FileName, Op};
@@ -75,7 +76,7 @@ impl Log {
     /// The size of the reserve: a quarter of a segment, so that a recovery can write its last groups again. Logs with
     /// the tiny segments of tests have none.
     pub(super) fn reserve_bytes(&self) -> u64 {
-        let bytes = self.active.capacity.min(self.options.segment_bytes) / 4;
+        let bytes = self.active.capacity.min(self.segment_bytes_max) / 4;
         if bytes < BYTES_MIN { 0 } else { bytes.min(BYTES_MAX) }
     }
 }

@@ -18,7 +18,10 @@ use crate::read::span::Sealed;
 use crate::recovery::Newest;
 use crate::recovery::cases::{HeaderDecision, HeaderFacts};
 use crate::recovery::report::{OpenOutcome, RecoveryReport, TailFound};
-use crate::recovery::tail::{Recovered, Stop, Tail, proves_activation, recover};
+use crate::recovery::tail::{Recovered, Stop, Tail, correct_and_recover, proves_activation};
+
+/// Segments with the lengths to which they may be truncated.
+type Trims = Vec<(SegmentId, u64)>;
 
 pub(super) fn decide(mut opening: Opening) -> Result<(Log, RecoveryReport), OpenError> {
     let known = expected_log_id(&opening);
@@ -48,6 +51,7 @@ pub(super) fn decide(mut opening: Opening) -> Result<(Log, RecoveryReport), Open
         }
     }
     let tail = match recovered.tail {
+        Tail::Zero if recovered.flip.is_some() => TailFound::CorrectedBit,
         Tail::Zero => TailFound::Empty,
         Tail::StrayBit => TailFound::StrayBit,
         Tail::Torn => TailFound::Torn,
@@ -62,7 +66,7 @@ pub(super) fn decide(mut opening: Opening) -> Result<(Log, RecoveryReport), Open
     report.segment_count = headers.len();
     report.removed_segments = removals.len() / 2;
     report.discarded_segment = discard;
-    let trims = trims(&opening, &sealed);
+    let (trims, untrimmed) = trims(&opening, &sealed);
     let (active, requested, in_place) = continue_from(&Bytes::from(bytes), header, &recovered);
     let start = Start {
         log_id,
@@ -79,6 +83,7 @@ pub(super) fn decide(mut opening: Opening) -> Result<(Log, RecoveryReport), Open
         free: opening.free,
         has_reserve: opening.has_reserve,
         trims,
+        untrimmed,
         meta_next_sequence: opening.meta.best.map_or(0, |meta| meta.sequence + 1),
         meta_file_exists: meta_is_whole,
         meta_is_stale,
@@ -112,12 +117,12 @@ fn recover_newest(
     header: &SegmentHeader,
     found: Newest,
 ) -> Result<(Recovered, Vec<u8>), OpenError> {
-    let SegmentBytes { bytes, nonzero_end } = match found {
+    let SegmentBytes { mut bytes, nonzero_end } = match found {
         Newest::Closed(recovered) => return Ok((*recovered, Vec::new())),
         Newest::SegmentBytes(segment) => segment,
     };
     let recorded = opening.meta.best.map_or(Lsn::default(), |meta| meta.durable);
-    match recover(&bytes, nonzero_end, header, recorded, opening.options.tail) {
+    match correct_and_recover(&mut bytes, nonzero_end, header, recorded, opening.options.tail) {
         Ok(recovered) => Ok((recovered, bytes)),
         Err(Stop::Corrupt(corruption)) => Err(OpenError::Corrupt(corruption)),
         Err(Stop::Ambiguous { offset, bytes }) => {
@@ -319,15 +324,17 @@ fn sealed_segments(headers: &[SegmentHeader]) -> VecDeque<Sealed> {
     sealed
 }
 
-/// The recycled segments whose truncation a crash has prevented, with their ends. They still have pruned records.
-fn trims(opening: &Opening, sealed: &VecDeque<Sealed>) -> Vec<(SegmentId, u64)> {
-    let has_stale_bytes = |old: &&Sealed| {
-        let SegmentFile { bytes, header: HeaderRead::Valid(header), .. } = &opening.found[&old.id] else {
+/// The sealed segments that are longer than their records, with their ends. The first list has the recycled ones whose
+/// truncation a crash has prevented, because they still have pruned records. The second has all others.
+fn trims(opening: &Opening, sealed: &VecDeque<Sealed>) -> (Trims, Trims) {
+    let has_stale_bytes = |(id, _): &(SegmentId, u64)| {
+        let SegmentFile { bytes, header: HeaderRead::Valid(header), .. } = &opening.found[id] else {
             return false;
         };
-        header.is_recycled() && *bytes == header.capacity && *bytes > old.end
+        header.is_recycled() && *bytes == header.capacity
     };
-    sealed.iter().filter(has_stale_bytes).map(|old| (old.id, old.end)).collect()
+    let too_long = sealed.iter().filter(|old| opening.found[&old.id].bytes > old.end);
+    too_long.map(|old| (old.id, old.end)).partition(has_stale_bytes)
 }
 
 /// Continues a clean newest segment where it ends. Otherwise seals it at its proven end and requests a new one. If

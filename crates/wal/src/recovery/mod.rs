@@ -413,6 +413,7 @@ impl Opening {
     fn explain(&self, op: &Op, error: io::Error) -> OpenError {
         match (self.phase, error.kind()) {
             (Phase::Lock, io::ErrorKind::WouldBlock) => OpenError::Locked,
+            (Phase::Lock, io::ErrorKind::TimedOut) if error.raw_os_error().is_none() => OpenError::LockTimeout,
             (Phase::Lock | Phase::List, io::ErrorKind::NotFound) => OpenError::NotFound,
             _ => {
                 let error = DiskError::new(op, error);
@@ -451,6 +452,7 @@ fn fresh(options: Options, log_id: crate::LogId, discard: Option<SegmentId>, met
             free: Vec::new(),
             has_reserve: false,
             trims: Vec::new(),
+            untrimmed: Vec::new(),
             meta_next_sequence: 0,
             meta_file_exists: meta_exists,
             meta_is_stale: false,

@@ -61,4 +61,8 @@ pub enum TailFound {
     /// Either a write that a crash interrupted, or a complete write that was corrupted later: the two look the same.
     /// Nothing proves that these bytes were durable, so they are dropped. See [`RecoveryReport::dropped_bytes`].
     Unexplained,
+    /// The last records differed from the written ones in one bit, because of corruption or an interrupted write. Opening
+    /// has corrected the bit, and has kept the records. A read-only log changes no file, so it reports the affected
+    /// entry as corrupt when it is read.
+    CorrectedBit,
 }

@@ -22,7 +22,7 @@ impl Finding {
     pub(crate) fn new(file: Option<FileName>, problem: Problem) -> Self {
         let offset = match &problem {
             Problem::Damage(corruption) => corruption.offset,
-            Problem::Ambiguous { offset, .. } | Problem::Torn { offset, .. } => *offset,
+            Problem::Ambiguous { offset, .. } | Problem::Torn { offset, .. } | Problem::FlippedBit { offset } => *offset,
             _ => 0,
         };
         Self { file, offset, problem }
@@ -36,7 +36,7 @@ impl Finding {
             | Problem::NeverActivated
             | Problem::Pruned
             | Problem::ForeignName { .. } => Severity::Note,
-            Problem::Meta { .. } | Problem::Sidecar => Severity::Warning,
+            Problem::Meta { .. } | Problem::Sidecar | Problem::FlippedBit { .. } => Severity::Warning,
             _ => Severity::Damage,
         }
     }
@@ -57,6 +57,7 @@ impl Finding {
             Problem::Version { .. }
             | Problem::Meta { .. }
             | Problem::Sidecar
+            | Problem::FlippedBit { .. }
             | Problem::Unproven { .. }
             | Problem::NeverActivated
             | Problem::Pruned
@@ -81,6 +82,7 @@ impl Finding {
             Problem::Torn { .. } => {
                 "nothing: the next open ignores these bytes, and leaves them in the old segment"
             }
+            Problem::FlippedBit { .. } => "open the log, which corrects the bit, and check the disk",
             Problem::Unproven { .. } => "nothing: the next open copies these records into a new segment",
             Problem::NeverActivated | Problem::Pruned => "nothing: the next open removes the file",
             Problem::ForeignName { .. } => "nothing: the log ignores this file",
@@ -150,6 +152,11 @@ pub enum Problem {
         /// The number of bytes from the end of the last complete record to the last byte that is not zero.
         bytes: u64,
     },
+    /// One bit of the last records differs from the written one. The next open corrects it, and so does an export.
+    FlippedBit {
+        /// The offset of the bit's byte in the file.
+        offset: u64,
+    },
     /// The last records are complete, but nothing proves yet that they were durable. The next open keeps them.
     Unproven {
         /// The total length of the unproven records, in bytes.
@@ -196,6 +203,7 @@ impl fmt::Display for Problem {
                 "the {bytes} bytes from byte {offset} on are either a torn write or a corrupt record"
             ),
             Self::Torn { offset, bytes } => write!(f, "{bytes} bytes of a torn write at byte {offset}"),
+            Self::FlippedBit { offset } => write!(f, "a bit of byte {offset} has flipped, and can be corrected"),
             Self::Unproven { bytes } => {
                 write!(f, "the records in the last {bytes} bytes are complete, but not proven durable")
             }

@@ -8,7 +8,7 @@ use crate::format::{BLOCK_END, SegmentHeader, nonzero_len, to_u64, to_usize};
 use crate::id::{Lsn, SegmentId};
 use crate::op::FileName;
 use crate::read::segment_index::SegmentIndex;
-use crate::recovery::tail::{Stop, Tail, proves_activation, recover};
+use crate::recovery::tail::{Stop, Tail, correct_and_recover, proves_activation, recover};
 use crate::verify::headers::valid;
 use crate::verify::{Problem, SegmentImage, Verify};
 
@@ -89,7 +89,7 @@ impl From<Kind> for FrameKind {
 
 impl Verify {
     /// Checks the frames of segment `id`. `bytes` is its whole file.
-    pub(super) fn walk_segment(&mut self, id: SegmentId, bytes: Vec<u8>) {
+    pub(super) fn walk_segment(&mut self, id: SegmentId, mut bytes: Vec<u8>) {
         let is_valid = !self.misfits.contains(&id);
         let header = valid(&self.found[&id].header).cloned();
         let Some(header) = header else {
@@ -97,6 +97,9 @@ impl Verify {
             return;
         };
         let sealed = if is_valid { self.sealed(id) } else { None };
+        if is_valid && sealed.is_none() && Some(id) == self.newest && header.is_recycled() {
+            self.correct_tail(&mut bytes, &header);
+        }
         // If the segment does not fit the log, this uses the identity in its own header, so that a dump can show its
         // frames.
         let key = header.key();
@@ -145,12 +148,25 @@ impl Verify {
         self.taken = Some(SegmentImage { id, bytes, frames, end: 0, proven: 0, is_valid: false });
     }
 
+    /// Corrects the flipped bit in `bytes` that an open would correct, if there is one.
+    fn correct_tail(&mut self, bytes: &mut [u8], header: &SegmentHeader) {
+        let recovered = correct_and_recover(bytes, nonzero_len(bytes), header, self.recorded(header), self.tail);
+        if let Some(flip) = recovered.ok().and_then(|recovered| recovered.flip) {
+            self.note(FileName::Segment(header.id), Problem::FlippedBit { offset: flip.offset });
+        }
+    }
+
+    /// The durable position that `wal.meta` records for the newest segment.
+    fn recorded(&self, header: &SegmentHeader) -> Lsn {
+        // In a log in use, `wal.meta` may describe segments that are newer than the file list.
+        let meta = self.meta.best.filter(|meta| !self.is_in_use || meta.highest == header.id);
+        meta.map_or(Lsn::default(), |meta| meta.durable)
+    }
+
     /// Applies the tail rule of recovery. Returns the end of the segment, and the offset up to which it is proven
     /// durable.
     fn check_tail(&mut self, bytes: &[u8], header: &SegmentHeader, walked: &Walked) -> (u64, u64) {
-        // In a log in use, `wal.meta` may describe segments that are newer than the file list.
-        let meta = self.meta.best.filter(|meta| !self.is_in_use || meta.highest == header.id);
-        let recorded = meta.map_or(Lsn::default(), |meta| meta.durable);
+        let recorded = self.recorded(header);
         let recorded_offset = recorded.get().saturating_sub(header.base_lsn.get()).max(header.head_end);
         let file = FileName::Segment(header.id);
         match recover(bytes, nonzero_len(bytes), header, recorded, self.tail) {

@@ -59,6 +59,10 @@ impl<D: Disk> Disk for Hooked<D> {
         (self.hook)(&mut self.disk, op)
     }
 
+    fn total_bytes(&mut self) -> Option<u64> {
+        self.disk.total_bytes()
+    }
+
     fn has_block_ops(&self) -> bool {
         self.has_block_ops
     }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use samestep_provider_traits::{
     Access, Alignment, BufResult, Creation, DirEntry, File, FileKind, IoBuf, IoBufMut, JoinError, JoinHandle,
     Metadata, OpenOptions, Space, StorageProvider, TaskProvider,
@@ -31,6 +32,7 @@ struct Rules {
     holds: Option<Event>,
     is_holding: bool,
     fails: Option<(Event, ErrorKind)>,
+    allocates_holes: bool,
 }
 
 impl Control {
@@ -42,6 +44,11 @@ impl Control {
 
     pub(super) fn fail(&self, fault: Option<(Event, ErrorKind)>) {
         self.0.0.lock().unwrap().fails = fault;
+    }
+
+    /// Lets the provider's `allocate` reserve no space, as on ZFS.
+    pub(super) fn allocate_holes(&self) {
+        self.0.0.lock().unwrap().allocates_holes = true;
     }
 
     pub(super) fn disk(&self, dir: &Path) -> Hooked<StdDisk> {
@@ -101,6 +108,7 @@ pub(super) struct StorageFile {
     file: Arc<fs::File>,
     /// Only segments are controlled.
     control: Control,
+    allocates_holes: bool,
 }
 
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
@@ -112,6 +120,7 @@ fn metadata_of(found: &fs::Metadata) -> Metadata {
         Metadata::new(if found.is_dir() { FileKind::Directory } else { FileKind::File }, found.len());
     metadata.id = Some(found.ino());
     metadata.links = Some(found.nlink());
+    metadata.allocated = Some(found.blocks() * 512);
     metadata.mode = Some(found.mode() & 0o7777);
     metadata
 }
@@ -131,7 +140,8 @@ impl StorageProvider for Storage {
         let is_segment = path.extension().is_some_and(|extension| extension == "wal");
         let control = if is_segment { self.control.clone() } else { Control::default() };
         let path = self.root.join(path);
-        blocking(move || Ok(StorageFile { file: Arc::new(open.open(path)?), control }))
+        let allocates_holes = self.control.0.0.lock().unwrap().allocates_holes;
+        blocking(move || Ok(StorageFile { file: Arc::new(open.open(path)?), control, allocates_holes }))
     }
 
     fn create_dir_all(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
@@ -171,7 +181,9 @@ impl StorageProvider for Storage {
     }
 
     fn space(&self) -> impl Future<Output = io::Result<Space>> + use<> {
-        std::future::ready(Ok(Space::new(u64::MAX, u64::MAX)))
+        let space =
+            statvfs(&self.root).map(|it| Space::new(it.f_blocks * it.f_frsize, it.f_bavail * it.f_frsize));
+        std::future::ready(space.map_err(io::Error::from))
     }
 }
 
@@ -187,7 +199,7 @@ impl File for StorageFile {
     }
 
     fn write_at<B: IoBuf>(&self, buf: B, offset: u64) -> impl Future<Output = BufResult<usize, B>> + use<B> {
-        let (Self { file, control }, bytes) = (self.clone(), buf.as_bytes().to_vec());
+        let (Self { file, control, .. }, bytes) = (self.clone(), buf.as_bytes().to_vec());
         async move {
             (
                 blocking(move || control.pass(Event::Write).and_then(|()| file.write_at(&bytes, offset)))
@@ -207,7 +219,11 @@ impl File for StorageFile {
     }
 
     fn allocate(&self, len: u64) -> impl Future<Output = io::Result<()>> + use<> {
-        std::future::ready(self.file.metadata().and_then(|found| self.file.set_len(len.max(found.len()))))
+        std::future::ready(if self.allocates_holes {
+            self.file.metadata().and_then(|found| self.file.set_len(len.max(found.len())))
+        } else {
+            fallocate(&*self.file, FallocateFlags::empty(), 0, len).map_err(io::Error::from)
+        })
     }
 
     fn set_len(&self, len: u64) -> impl Future<Output = io::Result<()>> + use<> {

@@ -1,4 +1,4 @@
-//! A flipped bit in the last group of a killed log is reported, in fresh and in recycled segments.
+//! A flipped bit in the last group of a killed log is reported or corrected, in fresh and in recycled segments.
 
 use std::fs;
 
@@ -41,7 +41,7 @@ impl Bench {
 }
 
 #[test]
-fn each_flipped_bit_of_the_last_group_is_reported() {
+fn each_flipped_bit_of_the_last_group_is_reported_or_corrected() {
     check(&ALL, async |bench| {
         for (is_recycled, group) in GROUPS.into_iter().flat_map(|group| [(false, group), (true, group)]) {
             let first = write(bench, is_recycled, group).await;
@@ -67,8 +67,10 @@ fn each_flipped_bit_of_the_last_group_is_reported() {
                     Err(error) => panic!("bit {bit} of {group:?}: {error}"),
                     Ok((wal, report)) => {
                         assert!(may_be_stale, "bit {bit} of {group:?} is not reported: {report:?}");
-                        assert_eq!((report.tail, report.next_index.get()), (TailFound::Torn, first));
-                        assert!(report.dropped_bytes >= used.len() as u64);
+                        assert_eq!((report.tail, report.dropped_bytes), (TailFound::CorrectedBit, 0));
+                        let entries = wal.entries(first..wal.next_index()).await.unwrap();
+                        let payloads = entries.iter().map(|entry| entry.payload.to_vec());
+                        assert!(payloads.eq(group.iter().map(|len| vec![0xa5; *len])), "bit {bit}");
                         wal.close().await.unwrap();
                         bench.restore(&killed);
                     }

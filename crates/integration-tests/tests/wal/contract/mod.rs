@@ -6,6 +6,8 @@ mod files;
 mod flips;
 mod handles;
 mod recycling;
+#[cfg(target_os = "linux")]
+mod small_disks;
 
 use std::fs;
 use std::io::ErrorKind;

@@ -7,7 +7,7 @@ use samestep_provider_traits::{File, FileKind, IoBuf, OpenOptions, StorageProvid
 
 use super::{Handle, ProviderDisk, Role, open_file};
 use crate::disk::blocks::{
-    Direct, ZEROS_BYTES, aligned_zeros, check_space, failed_sync, is_refusal, parts, split,
+    Direct, ZEROS_BYTES, aligned_zeros, check_space, failed_sync, incompressible, is_refusal, parts, split,
 };
 use crate::format::{BLOCK_BYTES, BLOCK_END, to_u64};
 use crate::id::SegmentId;
@@ -49,6 +49,16 @@ impl<S: StorageProvider> ProviderDisk<S> {
         if let Some(Handle { role: Role::Checked(_, check), .. }) = self.files.get_mut(&file) {
             check.len_min = check.len_min.max(range.end);
         }
+        Ok(())
+    }
+
+    pub(super) async fn allocate(&mut self, file: FileName, len: u64) -> io::Result<()> {
+        let handle = self.file(file)?;
+        handle.allocate(len).await?;
+        if file == FileName::Reserve && handle.metadata().await?.allocated.is_some_and(|bytes| bytes < len) {
+            handle.write_all_at(incompressible(len), 0).await.0?;
+        }
+        self.expect_len(file, len);
         Ok(())
     }
 

@@ -4,16 +4,15 @@ use std::ffi::CString;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 
 use rustix::fs::{AtFlags, FileType};
-use samestep_os_files::{honours_dsync, is_exclusive};
-use samestep_provider_traits::Space;
 
 use super::{StdDisk, check_no_segment};
 use crate::disk::blocks::{
-    Direct, ZEROS_BYTES, aligned_zeros, check_space, check_unused, failed_sync, is_refusal, parts, split,
+    Direct, ZEROS_BYTES, aligned_zeros, check_space, check_unused, failed_sync, incompressible, is_refusal, parts, split,
 };
+use crate::disk::fcntl::{is_exclusive, is_local};
 use crate::disk::links;
 use crate::format::to_u64;
 use crate::id::SegmentId;
@@ -60,7 +59,8 @@ impl StdDisk {
                 self.fill_zeros(file, links::len(self.file(file)?)?.min(len)..len)
             }
             reserved => reserved.map(|()| self.raise_len(file, len)),
-        }
+        }?;
+        if file == FileName::Reserve { fill_if_sparse(self.file(file)?, len) } else { Ok(()) }
     }
 
     pub(super) fn recycle(&mut self, id: SegmentId, kept: u64) -> io::Result<u64> {
@@ -72,10 +72,7 @@ impl StdDisk {
         if FileType::from_raw_mode(stat.st_mode) != FileType::RegularFile {
             return Err(io::ErrorKind::ResourceBusy.into());
         }
-        let found = rustix::fs::fstatvfs(directory)?;
-        let [total, available] =
-            [found.f_blocks, found.f_bavail].map(|blocks| blocks.saturating_mul(found.f_frsize));
-        let len = check_space(stat.st_size.unsigned_abs(), kept, Space::new(total, available))?;
+        let len = check_space(stat.st_size.unsigned_abs(), kept, directory.space()?)?;
         check_reusable(&directory.open_file(&free, false)?).map(|()| len)
     }
 
@@ -102,7 +99,7 @@ impl StdDisk {
         if matches!(handle.direct, Direct::Untried) {
             // Another program may have put another file under the name.
             let id = |file: &File| links::fstat(file).ok().map(|found| found.id);
-            let syncs = honours_dsync(&handle.file);
+            let syncs = is_local(&handle.file);
             let opened = self.directory.get()?.open_direct(&file.to_string(), syncs).ok();
             let opened = opened.filter(|direct| id(direct) == id(&handle.file));
             handle.direct = opened.map_or(Direct::Refused, |direct| Direct::Open((direct, syncs)));
@@ -124,6 +121,12 @@ impl StdDisk {
     }
 }
 
+/// Makes the reserve `file` occupy its `len` bytes, if its allocation has not.
+fn fill_if_sparse(file: &File, len: u64) -> io::Result<()> {
+    let is_sparse = file.metadata()?.blocks().saturating_mul(512) < len;
+    if is_sparse { file.write_all_at(&incompressible(len), 0) } else { Ok(()) }
+}
+
 /// Fails unless the pruned `file` may be overwritten.
 pub(super) fn check_reusable(file: &File) -> io::Result<()> {
     check_unused(&links::of_stat(&rustix::fs::fstat(file)?), is_exclusive(file))
@@ -139,4 +142,18 @@ fn reserve(file: &File, len: u64) -> io::Result<()> {
 #[cfg(not(target_os = "linux"))]
 fn reserve(_: &File, _: u64) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
+}
+
+#[cfg(test)]
+mod tests {
+    #![expect(clippy::unwrap_used, reason = "a test may panic")]
+
+    #[test]
+    fn a_sparse_reserve_gets_bytes_that_do_not_repeat() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(1 << 16).unwrap();
+        super::fill_if_sparse(file.as_file(), 1 << 16).unwrap();
+        let bytes = std::fs::read(file.path()).unwrap();
+        assert_eq!(bytes.chunks(8).collect::<std::collections::BTreeSet<_>>().len(), 1 << 13);
+    }
 }

@@ -29,10 +29,12 @@ use crate::read::segment_index::SegmentIndex;
 use crate::read::sidecar;
 use crate::read::span::Sealed;
 
+mod full_disk;
 mod in_place;
 mod preallocated;
 mod relocated;
 
+use full_disk::Shortage;
 pub(crate) use in_place::InPlace;
 pub(super) use preallocated::Spare;
 pub(crate) use relocated::Relocated;
@@ -60,11 +62,12 @@ pub(super) struct Rotator {
     running: Option<Rotation>,
     /// How to continue if there is no space for the segment that recovery starts.
     in_place: Option<InPlace>,
+    shortage: Shortage,
 }
 
 impl Rotator {
     pub(super) fn new(requested: Option<RotationRequest>, in_place: Option<InPlace>) -> Self {
-        Self { requested, running: None, in_place }
+        Self { requested, running: None, in_place, shortage: Shortage::default() }
     }
 
     pub(super) fn request(&mut self, request: RotationRequest) {
@@ -90,13 +93,6 @@ impl Rotator {
         self.in_place.take()
     }
 
-    /// Cancels the running rotation after a failed write. Returns the segment whose file must be removed, because even
-    /// its header may be on disk. Also returns the other name that the file may have.
-    pub(super) fn abandon(&mut self) -> (SegmentId, Option<FileName>) {
-        let rotation = self.running.take().expect("a rotation must be in progress");
-        (rotation.header.id, rotation.source.free_file())
-    }
-
     /// Advances the running rotation after a successful operation. Returns it if that was the last one.
     fn complete_op(&mut self, number: u64) -> Option<Rotation> {
         let rotation = self.running.as_mut().expect("a rotation must be in progress");
@@ -106,7 +102,7 @@ impl Rotator {
         if let (Step::Open, Source::Free(_)) = (rotation.step(), rotation.source) {
             rotation.stale_end = number;
         }
-        if rotation.step() != Step::WriteHead || rotation.relocated.is_none() {
+        if rotation.step() != Step::WriteHead || rotation.request.relocated.is_none() {
             rotation.done += 1;
         }
         self.running.take_if(|rotation| rotation.done == rotation.source.steps().len())
@@ -118,8 +114,10 @@ impl Rotator {
 struct Rotation {
     header: SegmentHeader,
     head: Head,
-    /// Relocated entries that are not all written yet.
-    relocated: Option<Relocated>,
+    /// Its relocated entries are those that are not all written yet.
+    request: RotationRequest,
+    /// The least capacity in which the head and the requested bytes fit.
+    capacity_min: u64,
     view: SegmentIndex,
     /// The old segment, until one more sync has shown that no other program has removed or cut it. No later sync would.
     unchecked: Option<FileName>,
@@ -128,8 +126,6 @@ struct Rotation {
     done: usize,
     /// The length of a free file before the rotation.
     stale_end: u64,
-    /// See [`RotationRequest::restarts`].
-    restarts: bool,
 }
 
 /// The origin of the new segment's file.
@@ -233,7 +229,7 @@ impl Log {
     /// The lengths of a pruned file that are worth recycling. A short file would be mostly new.
     pub(super) fn useful_free_bytes(&self) -> RangeInclusive<u64> {
         let capacity = self.next_capacity();
-        (capacity / 2).min(capacity.saturating_sub(FREE_ZEROS_BYTES_MAX))..=self.options.segment_bytes
+        (capacity / 2).min(capacity.saturating_sub(FREE_ZEROS_BYTES_MAX))..=self.segment_bytes_max
     }
 
     /// The capacity of the next segment, unless its records need more. It grows only with the records, so a small log
@@ -241,7 +237,7 @@ impl Log {
     fn next_capacity(&self) -> u64 {
         let Active { end, capacity, .. } = self.active;
         let wanted = if end >= capacity / 2 { 4 * capacity.next_power_of_two() } else { capacity };
-        wanted.max(FIRST_CAPACITY).min(self.options.segment_bytes)
+        wanted.max(FIRST_CAPACITY).min(self.rotator.shortage.capacity_max.unwrap_or(u64::MAX)).min(self.segment_bytes_max)
     }
 
     /// Whether the next segment will be a free file, so that none must be preallocated.
@@ -289,6 +285,7 @@ impl Log {
             head_end += bytes;
         }
         let needed = head_end + request.reserve_bytes + frame_bytes(0) + MARK_BYTES;
+        let capacity_min = needed.next_multiple_of(ALIGN).max(with_slack);
         let recovery = if request.is_recovery { FLAG_RECOVERY } else { 0 };
         let truncates = if self.active.view.truncates() { FLAG_PREV_TRUNCATES } else { 0 };
         let header = SegmentHeader {
@@ -299,23 +296,22 @@ impl Log {
             first_index,
             prev_end: self.active.end,
             prev_chain: self.active.chain,
-            capacity: self.next_capacity().max(needed.next_multiple_of(ALIGN)).max(with_slack),
+            capacity: self.next_capacity().max(capacity_min),
             live_first: if request.restarts { first_index } else { self.live_first() },
             head_end,
         };
-        let (relocated, restarts) = (request.relocated, request.restarts);
-        let is_kept = id != SegmentId::FIRST && !request.is_recovery && !restarts;
+        let is_kept = id != SegmentId::FIRST && !request.is_recovery && !request.restarts;
         let unchecked = is_kept.then_some(FileName::Segment(self.active.id));
         Rotation {
             header,
             head,
-            relocated,
+            request,
+            capacity_min,
             view,
             unchecked,
             source: Source::New,
             done: 0,
             stale_end: 0,
-            restarts,
         }
     }
 
@@ -337,6 +333,7 @@ impl Log {
             )
         };
         self.rotator.in_place = None;
+        self.rotator.shortage = Shortage::default();
         self.metrics.rotations += 1;
         self.recycled_left = self.recycled_left.saturating_sub(1);
         self.pending_ops.removals.handle_rotation();
@@ -363,7 +360,7 @@ impl Log {
             start_chain: old.prev_chain,
             truncates: old.view.truncates(),
         };
-        if rotation.restarts {
+        if rotation.request.restarts {
             // The next open finds the restart in this header until `wal.meta` records it.
             let files = self.retention.restart(header.live_first, old.id, header.id);
             self.pending_ops.removals.add(files);
@@ -434,14 +431,14 @@ impl Rotation {
 
     /// Encodes the next part of the relocated entries. All of them together may be as large as the old segment.
     fn fill_head(&mut self) {
-        let Some(relocated) = &mut self.relocated else { return };
+        let Some(relocated) = &mut self.request.relocated else { return };
         while self.head.bytes.len() < HEAD_WRITE_BYTES
             && let Some((old, payload)) = relocated.next()
         {
             let header = frame_header(Kind::Entry, Index::new(old.index), old.aux, old.slot, 0);
             self.head.push(header, payload, old.payload_crc);
         }
-        self.relocated.take_if(|relocated| relocated.is_done());
+        self.request.relocated.take_if(|relocated| relocated.is_done());
     }
 }
 
