@@ -4,14 +4,16 @@ use std::ffi::{c_int, c_short};
 use std::os::fd::{AsFd, AsRawFd};
 
 /// Whether no other open file description or mapping, of any process, has `file` open. Returns `false` if the kernel
-/// does not say so: for a file of another user, or on a file system without leases.
+/// does not say so: for a file of another user, or on a file system that is not known to be local. On overlayfs and FUSE,
+/// a lease misses the readers of the file below.
 pub fn is_exclusive(file: &impl AsFd) -> bool {
     // SAFETY: these commands take a number, and the descriptor is borrowed.
     let control =
         |command, number: c_int| unsafe { libc::fcntl(file.as_fd().as_raw_fd(), command, number) == 0 };
     // The kernel grants a write lease only on such a file. If a program opens the file during the lease, this process
     // gets a signal. The default one would end the process, and `SIGURG` is ignored.
-    control(F_SETSIG, libc::SIGURG)
+    is_local(file)
+        && control(F_SETSIG, libc::SIGURG)
         && control(libc::F_SETLEASE, libc::F_WRLCK)
         && control(libc::F_SETLEASE, libc::F_UNLCK)
 }
@@ -19,6 +21,11 @@ pub fn is_exclusive(file: &impl AsFd) -> bool {
 /// Whether the file system of `file` is known to make a direct write with `O_DSYNC` durable. A FUSE server can ignore
 /// the flag, also below overlayfs.
 pub fn honours_dsync(file: &impl AsFd) -> bool {
+    is_local(file)
+}
+
+/// Whether the file system of `file` is known to store its files itself, without a server or a layer below it.
+fn is_local(file: &impl AsFd) -> bool {
     /// ext4, XFS, btrfs, F2FS, ZFS and tmpfs, by the numbers of statfs(2).
     const KNOWN: [i128; 6] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x2fc1_2fc1, 0x0102_1994];
     rustix::fs::fstatfs(file).is_ok_and(|stat| KNOWN.contains(&stat.f_type.into()))

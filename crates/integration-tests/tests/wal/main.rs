@@ -18,6 +18,8 @@ mod lifetimes;
 mod limits;
 mod load;
 mod local_wal;
+#[cfg(target_os = "linux")]
+mod locks;
 mod losses;
 mod lost_pages;
 mod mismatches;

@@ -124,7 +124,8 @@ impl Disk {
 
 impl Backend for Disk {
     fn is_exclusive(&self) -> bool {
-        samestep_os_files::is_exclusive(&self.file)
+        // The question for the type of a remote file system would wait for its server.
+        !self.is_remote && samestep_os_files::is_exclusive(&self.file)
     }
 
     /// The last close of a removed file frees its blocks, and a network file system flushes at each close.

@@ -14,7 +14,7 @@ use std::task::{Context, Poll};
 use rustix::fs::OFlags;
 use samestep_os_files::{Changes, Lock};
 use samestep_provider_traits::{
-    DirEntry, Metadata, NewEntry, OpenOptions, Space, StorageProvider, relative_path,
+    Creation, DirEntry, Metadata, NewEntry, OpenOptions, Space, StorageProvider, relative_path,
 };
 
 use backend::Disk;
@@ -74,8 +74,8 @@ impl TokioStorageProvider {
 
     fn lock_at(&self, path: &Path, flags: OFlags) -> impl Future<Output = io::Result<TokioLock>> + use<> {
         let changes = self.changes.clone();
-        let lock = self.at(path, move |root, path| Lock::take(|| root.open(path, flags)));
-        async move { Ok(TokioLock { lock: lock.await?, changes }) }
+        let lock = self.at(path, move |root, path| Lock::take(changes, || root.open(path, flags)));
+        async move { lock.await.map(TokioLock) }
     }
 }
 
@@ -88,9 +88,14 @@ impl StorageProvider for TokioStorageProvider {
     /// [`NotADirectory`](io::ErrorKind::NotADirectory).
     fn open(&self, path: &Path, options: OpenOptions) -> impl Future<Output = io::Result<TokioFile>> + use<> {
         let changes = self.changes.clone();
-        let opened = self.change_at(path, move |root, path| Disk::open(root, path, options));
+        let open = move |root: &Root, path: &Path| Disk::open(root, path, options);
+        let (storage, path) = (self.clone(), path.to_owned());
         async move {
-            let (disk, alignment) = opened.await?;
+            let (disk, alignment) = if options.creation() == Creation::Never {
+                storage.at(&path, open).await?
+            } else {
+                storage.change_at(&path, open).await?
+            };
             Ok(TokioFile::new(Arc::new(disk), options, alignment, changes))
         }
     }
@@ -166,6 +171,10 @@ impl StorageProvider for TokioStorageProvider {
         async move { lock.await.map(Some) }
     }
 
+    fn unlock(&self, lock: TokioLock) {
+        lock.0.release();
+    }
+
     fn space(&self) -> impl Future<Output = io::Result<Space>> + use<> {
         self.at(Path::new(""), |root, _| root.space().map(|(total, free)| Space::new(total, free)))
     }
@@ -175,18 +184,10 @@ impl StorageProvider for TokioStorageProvider {
     }
 }
 
-/// A held file lock. Dropping this value releases the lock.
+/// A held file lock. Dropping this value releases the lock. The next holder waits for the changes that the process has
+/// begun under the lock.
 #[derive(Debug)]
-pub struct TokioLock {
-    lock: Lock,
-    changes: Changes,
-}
-
-impl Drop for TokioLock {
-    fn drop(&mut self) {
-        self.changes.extend_fence(&self.lock);
-    }
-}
+pub struct TokioLock(Lock);
 
 /// Runs `work` on a blocking thread.
 async fn on_pool<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {

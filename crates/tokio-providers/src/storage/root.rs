@@ -195,6 +195,7 @@ pub(super) fn metadata_of(stat: &Stat) -> Metadata {
     metadata.accessed = time_of(stat.st_atime, stat.st_atime_nsec);
     metadata.mode = Some(permissions_of(stat.st_mode));
     metadata.id = Some(stat.st_ino);
+    metadata.allocated = u64::try_from(i128::from(stat.st_blocks) * 512).ok();
     metadata
 }
 

@@ -111,8 +111,8 @@ pub enum DriverChoice {
     /// use the same driver.
     #[default]
     RingOrThreads,
-    /// Ordinary system calls, without io_uring. Sockets use epoll, and files are read and written on a few extra
-    /// threads.
+    /// Ordinary system calls, without io_uring. Sockets use epoll, and files are read and written on up to 256
+    /// extra threads for each file system.
     Threads,
 }
 
@@ -334,7 +334,8 @@ impl RuntimeBuilder {
     }
 
     /// Sets the smallest TCP send that uses zero-copy, in bytes. Default: `None`, always copy. The kernel keeps the
-    /// buffer until the peer has acknowledged the bytes.
+    /// buffer until the peer has acknowledged the bytes, even after the end of the process. So these sends get a ring of
+    /// their own, and do not delay the release of a file lock.
     ///
     /// The benefit depends on the network card, because the kernel has to pin the memory and to post two completions.
     /// Over loopback the kernel copies anyway. There, zero-copy took 3.9 times the CPU time of a copying send at 4 KiB,
@@ -428,6 +429,8 @@ impl RuntimeBuilder {
     /// Sets the maximum number of kernel threads that do blocking work for the shard's rings. Default: 16. Minimum: 1.
     /// The kernel has two kinds of these threads, and the limit applies to each kind: one kind does work that ends by
     /// itself, such as reads of files, and the other does work that may block forever, such as reads of a pipe.
+    ///
+    /// Each file system that may be remote gets as many threads again, so one that hangs stalls no other.
     ///
     /// Without this limit, the kernel could start as many threads of the second kind as the user may have processes.
     pub fn kernel_workers(self, at_most: u32) -> Self {
@@ -611,10 +614,13 @@ impl RuntimeBuilder {
         let limit = main.limit_workers(self.workers_max.max(1));
         let workers_max = limit.is_used().then_some(self.workers_max.max(1));
         choices.push(limit);
-        let latency = if self.has_latency_ring {
-            // This ring makes the same choices; they are reported once.
-            let mut ring = KernelRing::new(entries, mode, &mut Vec::new()).map_err(diagnose::explain)?;
+        let for_sockets = || {
+            let mut ring = KernelRing::new_for_sockets(entries, mode).map_err(diagnose::explain)?;
             ring.register_event(&**remote).map_err(diagnose::explain)?;
+            Ok::<_, StartError>(ring)
+        };
+        let latency = if self.has_latency_ring {
+            let ring = for_sockets()?;
             choices.push(Choice::used(Feature::LatencyRing, "its completions ask running tasks to yield"));
             Some(ring)
         } else {
@@ -623,7 +629,11 @@ impl RuntimeBuilder {
         };
         let with_arena = |ring: KernelRing| Ok::<_, StartError>((RingHandle::from(ring), self.arena()?));
         let (main, latency) = (with_arena(main)?, latency.map(with_arena).transpose()?);
-        let driver = Driver::new(main, latency).map_err(diagnose::explain)?;
+        let mut driver = Driver::new(main, latency).map_err(diagnose::explain)?;
+        driver.set_worker_quota(self.workers_max.max(1));
+        if self.zero_copy_bytes.is_some() {
+            driver.add_zero_copy_ring(for_sockets()?.into());
+        }
         choices.push(Choice::used(Feature::BufferRing, "a receive takes a buffer only when bytes arrive"));
         let (kernel, arena) = (diagnose::release(), self.dma().info());
         Ok((
@@ -646,7 +656,8 @@ impl RuntimeBuilder {
         let refused = |source| StartError::Refused { what: "create an epoll instance", source };
         let ring = ThreadsRing::new().map_err(refused)?;
         let ring = RingHandle::from(Box::new(ring) as Box<dyn Ring>);
-        let driver = Driver::new((ring, self.arena()?), None).map_err(refused)?;
+        let mut driver = Driver::new((ring, self.arena()?), None).map_err(refused)?;
+        driver.set_worker_quota(ThreadsRing::THREADS_MAX);
         let (kernel, choices, devices) = (diagnose::release(), Vec::new(), Vec::new());
         let arena = self.dma().info();
         Ok((

@@ -1,7 +1,8 @@
 //! Threads for calls that block because io_uring lacks them: name lookups, directories, locks.
 
 use std::any::Any;
-use std::collections::VecDeque;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -14,10 +15,18 @@ use crate::base::affinity::unpinned;
 use crate::base::budget;
 use crate::base::contain;
 use crate::base::wait_reason::WaitsOn;
+use crate::sys::Route;
 
 /// A shard's blocking threads. They are started when needed, and end after some idle time.
 #[derive(Debug)]
 pub(crate) struct BlockingPool(Arc<Shared>);
+
+/// One pool for each [`Route`], so that a file system that hangs stalls no other.
+#[derive(Debug, Default)]
+pub(crate) struct FilePools {
+    pools: RefCell<BTreeMap<Route, BlockingPool>>,
+    is_closed: Cell<bool>,
+}
 
 struct Shared {
     threads_max: usize,
@@ -126,6 +135,28 @@ impl BlockingPool {
     }
 }
 
+impl FilePools {
+    /// Like [`BlockingPool::run`], on the pool of `route`.
+    pub(crate) fn run<T: Send + 'static, J: FnOnce() -> T + Send + 'static>(
+        &self,
+        route: Route,
+        job: J,
+    ) -> impl Future<Output = io::Result<T>> + use<T, J> {
+        let mut pools = self.pools.borrow_mut();
+        let pool = pools.entry(route).or_insert_with(|| BlockingPool::new(FILE_THREADS_MAX));
+        if self.is_closed.get() {
+            pool.close();
+        }
+        pool.run(job)
+    }
+
+    /// Like [`BlockingPool::close`], for all present and future pools.
+    pub(crate) fn close(&self) {
+        self.is_closed.set(true);
+        drop(self.pools.take());
+    }
+}
+
 impl Drop for BlockingPool {
     fn drop(&mut self) {
         self.close();
@@ -213,6 +244,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+const FILE_THREADS_MAX: usize = 16;
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

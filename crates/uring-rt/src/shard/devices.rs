@@ -92,7 +92,10 @@ impl Devices {
         if let Some(device) = known(&core.devices) {
             return device;
         }
-        let found = core.pool.run(move || Limits::read(Path::new(SYSFS), number)).await;
+        let found = core
+            .file_pools
+            .run(crate::sys::Route::Local, move || Limits::read(Path::new(SYSFS), number))
+            .await;
         let limits = found.unwrap_or_else(Err);
         // Another task may have opened a file of the device meanwhile.
         if let Some(device) = known(&core.devices) {

@@ -1,5 +1,7 @@
 //! Work that a task does itself, without waiting for the next turn of the event loop.
 
+pub(crate) mod slow_calls;
+
 use std::future::{Future, poll_fn};
 use std::rc::Weak;
 use std::task::Poll;
@@ -15,7 +17,8 @@ pub(crate) trait AfterPoll {
 }
 
 impl ShardCore {
-    /// Whether a file operation may be tried by a system call that cannot block. If others wait, this yields once first.
+    /// Whether a file operation may be tried by a system call that should not block. If others wait, this yields once
+    /// first. Make the call through [`SlowCalls::time`](slow_calls::SlowCalls::time).
     #[inline]
     pub(crate) fn may_access_cache(&self) -> impl Future<Output = bool> {
         let mut has_yielded = false;
@@ -25,13 +28,18 @@ impl ShardCore {
                 self.wake_after_io(cx.waker().clone());
                 return Poll::Pending;
             }
-            Poll::Ready(self.has_direct_calls.get())
+            Poll::Ready(self.has_direct_calls.get() && !self.slow_calls.is_paused())
         })
     }
 
     /// Whether operations that cannot block may bypass the ring at all.
     pub(crate) fn has_direct_calls(&self) -> bool {
         self.has_direct_calls.get()
+    }
+
+    /// Whether this process was forked after the shard was created.
+    pub(crate) fn is_forked(&self) -> bool {
+        self.fork_mark.is_forked()
     }
 
     /// Notifies `stream` at the end of the current poll. Returns `false` if the event loop does not run.

@@ -36,16 +36,18 @@ use crate::base::features::RuntimeInfo;
 use crate::base::preempt_flags::{PreemptFlags, PreemptReason};
 use crate::base::wait_reason::WaitsOn;
 use crate::error::ShutdownError;
-use crate::shard::blocking_pool::BlockingPool;
+use crate::shard::blocking_pool::{BlockingPool, FilePools};
 use crate::shard::buffer_arena::Dma;
 use crate::shard::devices::Devices;
 use crate::shard::direct::AfterPoll;
+use crate::shard::direct::slow_calls::SlowCalls;
 use crate::shard::fairness::Pace;
 use crate::shard::locals::ShardLocals;
 use crate::shard::run_queues::{DEFAULT_QUEUE, RunQueues, Turn};
 use crate::shard::shares_controller::Controllers;
 use crate::shard::spin::Spin;
 use crate::shard::timer_wheel::Wheel;
+use crate::sys::held_sockets::HeldSockets;
 use crate::sys::{
     ActivateQueue, AwaitMode, Completion, CompletionHandler, CurrentGuard, Descriptor, Driver, Effect,
     ForkMark, Heartbeat, JoinRef, ReadyList, Remote, RingId, Run, Submission, TaskHome, TaskRef, TaskSet,
@@ -64,9 +66,9 @@ pub(crate) struct ShardCore {
     tasks: TaskSet,
     pub(crate) locals: ShardLocals,
     /// For calls that io_uring lacks, such as those on directories and locks.
-    pub(crate) pool: BlockingPool,
-    /// The jobs of `pool` that may change a file.
-    pub(crate) thread_changes: samestep_os_files::Changes,
+    pub(crate) file_pools: FilePools,
+    pub(crate) slow_calls: SlowCalls,
+    pub(crate) held_sockets: HeldSockets,
     /// For lookups of host names, which may take long and cannot be cancelled.
     pub(crate) name_pool: BlockingPool,
     /// For blocking jobs of the program.
@@ -173,8 +175,9 @@ impl ShardCore {
             remote,
             tasks: TaskSet::new(),
             locals: ShardLocals::default(),
-            pool: BlockingPool::new(16),
-            thread_changes: samestep_os_files::Changes::default(),
+            file_pools: FilePools::default(),
+            slow_calls: SlowCalls::default(),
+            held_sockets: HeldSockets::default(),
             name_pool: BlockingPool::new(64),
             work_pool: BlockingPool::new(64),
             info,
@@ -697,7 +700,7 @@ impl ShardCore {
         let drained = self.driver.borrow_mut().drain(timeout, &mut effects);
         Self::dispatch(&mut effects);
         drop(self.queues.take_all());
-        self.pool.close();
+        self.file_pools.close();
         self.name_pool.close();
         self.work_pool.close();
         drained.map_err(|operations| ShutdownError::StillInFlight { operations, waited: timeout })

@@ -82,7 +82,7 @@ pub struct ShardStats {
     pub arena_bytes_taken: u64,
     /// The task queues, in the order of their creation.
     pub queues: Vec<QueueStats>,
-    /// The rings: the main ring, then the latency ring if there is one, then the poll ring once it exists.
+    /// The rings: the main ring, then the latency ring and the ring for zero-copy sends if they exist, then the poll ring once it exists.
     pub rings: Vec<RingStats>,
     /// Latencies per kind of operation. Empty unless [`latency_sampling`](crate::RuntimeBuilder::latency_sampling) is
     /// on.

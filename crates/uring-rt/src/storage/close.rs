@@ -12,17 +12,20 @@ use samestep_provider_traits::Access;
 
 use super::mounts::Kind;
 use crate::shard::ShardCore;
-use crate::sys::{AwaitMode, Completion, CompletionHandler, RingId, Stat, Submission, outcome};
+use crate::sys::{AwaitMode, Completion, CompletionHandler, RingId, Route, Stat, Submission, outcome};
 
 /// Closes a dropped file. A file that was open for writing cannot be executed. So unless that may block, such a file is
 /// closed when this returns. `is_local` is true if its file system is known to need no server.
-pub(super) fn close_dropped(core: &ShardCore, fd: OwnedFd, is_local: bool, access: Access) {
+pub(super) fn close_dropped(core: &ShardCore, fd: OwnedFd, is_local: bool, access: Access, route: Route) {
     let is_on_local_mount = || {
         Stat::cached(&fd, false).and_then(|stat| stat.mount()).is_none_or(|id| Kind::of(id) != Kind::Remote)
     };
     // A remote file system flushes at each close.
-    if !is_linked(&fd) || !is_local && (access == Access::Read || !is_on_local_mount()) {
-        drop(PendingClose::start(core, fd));
+    let may_block = !is_linked(&fd) || !is_local && (access == Access::Read || !is_on_local_mount());
+    if may_block || core.slow_calls.is_paused() {
+        drop(PendingClose::start(core, fd, route));
+    } else {
+        core.slow_calls.time(|| drop(fd));
     }
 }
 
@@ -52,8 +55,8 @@ pub(super) struct PendingClose {
 
 impl PendingClose {
     /// Closes `fd` on the ring, or at once if the runtime has ended.
-    pub(super) fn start(core: &ShardCore, fd: OwnedFd) -> Rc<Self> {
-        let prepared = Submission::close(&fd);
+    pub(super) fn start(core: &ShardCore, fd: OwnedFd, route: Route) -> Rc<Self> {
+        let prepared = Submission::close(&fd).on(route);
         let this = Rc::new(Self {
             fd: RefCell::new(Some(fd)),
             result: Cell::new(None),

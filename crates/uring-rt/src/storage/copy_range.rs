@@ -46,7 +46,7 @@ impl UringFile {
                                without `OpenOptions::append`";
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
             }
-            let copied = target.write_on_thread(move |to| {
+            let copied = target.write_on_thread(&source, move |to| {
                 let mut range = range;
                 // The kernel checks the overlap per call, so a later call could copy the bytes that an earlier one
                 // wrote.

@@ -22,7 +22,7 @@ use samestep_provider_traits::{
 
 use self::append_zeros::append_zeros;
 use self::cached::CacheMissBackoff;
-use super::mounts::{RootMount, may_be_remote};
+use super::mounts::{Kind, RootMount, may_be_remote};
 use super::{metadata_of, no_direct_io};
 use crate::base::budget::{self, charge_error};
 use crate::base::features::Polling;
@@ -30,10 +30,12 @@ use crate::base::wait_reason::WaitsOn;
 use crate::shard::ShardCore;
 use crate::shard::devices::{Device, Devices};
 use crate::shard::tasks::TaskQueue;
-use crate::storage::close::{PendingClose, close_dropped, is_linked};
+use crate::storage::close::{PendingClose, close_dropped};
 use crate::storage::pending_writes::{WriteEpoch, Writes};
 use crate::storage::shared_read_index::SharedReads;
-use crate::sys::{Completion, CompletionHandler, Descriptor, DmaBuffer, RingId, Stat, Submission, Tag};
+use crate::sys::{
+    Completion, CompletionHandler, Descriptor, DmaBuffer, RingId, Route, Stat, Submission, Tag,
+};
 
 /// An open file.
 ///
@@ -60,6 +62,7 @@ struct State {
     is_local: bool,
     /// The file may be on a server, which the kernel would ask before it passes a read or write to a worker.
     may_be_remote: bool,
+    route: Route,
     alignment: Cell<Alignment>,
     /// Set if the file is open for direct I/O.
     device: OnceCell<Rc<Device>>,
@@ -119,6 +122,9 @@ impl UringFile {
         let cached = core.has_direct_calls().then(|| Stat::cached(&*fd, false)).flatten();
         let is_local = cached.as_ref().is_some_and(|stat| root.is_local() && stat.mount() == root.id());
         let may_be_remote = !is_local && cached.as_ref().is_some_and(|stat| may_be_remote(stat, options));
+        let remote_mount = cached.as_ref().and_then(Stat::mount).filter(|_| may_be_remote);
+        // Direct reads and writes need no worker, so a quota would only limit their depth.
+        let home = if is_local && !options.is_direct() { root.route() } else { Route::Local };
         let state = Rc::new(State {
             core,
             syncs_each_write: options.is_synchronous()
@@ -129,6 +135,7 @@ impl UringFile {
             options,
             is_local,
             may_be_remote,
+            route: remote_mount.map_or(home, Route::of_mount),
             alignment: Cell::new(Alignment::NONE),
             device: OnceCell::new(),
             length_known: Cell::default(),
@@ -248,13 +255,17 @@ impl UringFile {
 
     /// Changes the file on a thread, and returns the offset at which the change ends, as `job` does. Later syncs wait
     /// for the change. If this future is dropped, the change continues, and the next sync reports its error.
+    ///
+    /// `source` is the file that `job` reads, or this one.
     pub(super) async fn write_on_thread(
         &self,
+        source: &Self,
         job: impl FnOnce(&OwnedFd) -> io::Result<u64> + Send + 'static,
     ) -> io::Result<u64> {
         let state = Rc::clone(&self.state);
         let fd = charge_error(state.writable_fd().map(|fd| fd.for_thread())).await?;
-        let change = state.core.thread_changes.begin();
+        let route = state.route.max(source.state.route);
+        let change = state.core.driver.borrow().changes().begin();
         let job = move |fd: &OwnedFd| {
             let _change = change;
             job(fd)
@@ -264,7 +275,13 @@ impl UringFile {
         let watch = Rc::new(());
         let awaited = Rc::downgrade(&watch);
         let mut task = self.core().spawn_here("write on a thread", async move {
-            let done = state.core.pool.run(move || job(&fd)).await.flatten().map_err(quota_as_storage_full);
+            let done = state
+                .core
+                .file_pools
+                .run(route, move || job(&fd))
+                .await
+                .flatten()
+                .map_err(quota_as_storage_full);
             state.shared_reads.changed();
             let outcome_to_report = match done {
                 Ok(end) => {
@@ -348,7 +365,8 @@ impl State {
     async fn stat(self: &Rc<Self>) -> io::Result<Stat> {
         if self.is_local
             && self.core.may_access_cache().await
-            && let Some(stat) = Stat::cached(&*self.fd()?, true)
+            && let fd = self.fd()?
+            && let Some(stat) = self.core.slow_calls.time(|| Stat::cached(&*fd, true))
         {
             return Ok(stat);
         }
@@ -416,7 +434,7 @@ impl State {
         };
         let owner = Rc::clone(self) as Rc<dyn CompletionHandler>;
         let mut driver = self.core.driver.borrow_mut();
-        let started = driver.start_deferred(RingId::Main, prepared, owner, tag);
+        let started = driver.start_deferred(RingId::Main, prepared.on(self.route), owner, tag);
         started.map_err(|_| io::Error::other("the operation failed, because its runtime was shut down"))?;
         self.note_sync_begun(Some(driver.deferred_batch()));
         Ok(())
@@ -590,7 +608,7 @@ impl File for UringFile {
                         Some(libc::EOPNOTSUPP | libc::ENOSYS | libc::EPERM)
                     ) =>
                 {
-                    return file.write_on_thread(move |fd| append_zeros(fd, length)).await.map(drop);
+                    return file.write_on_thread(&file, move |fd| append_zeros(fd, length)).await.map(drop);
                 }
                 done => done.map_err(quota_as_storage_full)?,
             };
@@ -619,7 +637,7 @@ impl File for UringFile {
                     .map_err(quota_as_storage_full);
             }
             // Returns 0 as the end of the change, so that the known length does not grow.
-            file.write_on_thread(move |fd| Ok(rustix::fs::ftruncate(fd, length).map(|()| 0)?))
+            file.write_on_thread(&file, move |fd| Ok(rustix::fs::ftruncate(fd, length).map(|()| 0)?))
                 .await
                 .map(|_| ())
         }
@@ -643,9 +661,11 @@ impl File for UringFile {
         }
         WaitsOn::EarlierWrites.during(state.waiters.until_true(|| state.in_flight.get() == 0)).await;
         let closed = match state.closing.take().and_then(|fd| state.release(fd)) {
-            // Without writes, a close has no error to report.
-            Some(fd) if state.is_local && state.options.access() == Access::Read && is_linked(&fd) => Ok(()),
-            Some(fd) => PendingClose::start(&state.core, fd).ended().await,
+            Some(fd) if state.may_close_inline(&fd) => {
+                state.core.slow_calls.time(|| drop(fd));
+                Ok(())
+            }
+            Some(fd) => PendingClose::start(&state.core, fd, state.route).ended().await,
             None => Ok(()),
         };
         state.writes.take_error().and(closed)
@@ -718,7 +738,9 @@ impl File for UringFile {
     }
 
     fn is_exclusive(&self) -> bool {
-        self.state.fd().is_ok_and(|fd| samestep_os_files::is_exclusive(&*fd))
+        // The question for the type of a remote file system would wait for its server.
+        let is_remote = matches!(self.state.route, Route::Mount(id) if Kind::of(id.into()) == Kind::Remote);
+        !is_remote && self.state.fd().is_ok_and(|fd| samestep_os_files::is_exclusive(&*fd))
     }
 
     fn link_count(&self) -> Option<u64> {
@@ -740,7 +762,7 @@ impl Drop for State {
     fn drop(&mut self) {
         let fd = self.fd.take().or_else(|| self.closing.take());
         if let Some(fd) = fd.and_then(|fd| self.release(fd)) {
-            close_dropped(&self.core, fd, self.is_local, self.options.access());
+            close_dropped(&self.core, fd, self.is_local, self.options.access(), self.route);
         }
     }
 }

@@ -1,10 +1,10 @@
-//! Locks whose next holder waits for the operations of the last one.
+//! Locks whose next holder waits for the operations of the last holder's process.
 //!
 //! | End of the holder | What keeps the lock's fence |
 //! |---|---|
-//! | a kill or an exit | the file table of each ring, which the kernel frees after the ring's last operation |
-//! | a drop, with operations in flight | the driver, and the jobs on threads |
-//! | a drop of the runtime | the driver until it is drained, and forever if that fails |
+//! | a kill or an exit | the file table of each ring that has written, which the kernel frees after the ring's last operation |
+//! | a drop | each change in flight, of any shard, and forever if its driver cannot be drained |
+//! | [`unlock`](samestep_provider_traits::StorageProvider::unlock) | nothing |
 
 use std::fs::File;
 use std::io;
@@ -12,21 +12,25 @@ use std::path::Path;
 use std::rc::{Rc, Weak};
 
 use rustix::fs::{Mode, OFlags};
-use samestep_os_files::{Changes, Lock};
+use samestep_os_files::Lock;
 
 use super::{NEW_FILE_MODE, UringStorage, c_path};
 use crate::base::budget::charge_error;
 use crate::shard::ShardCore;
 
-/// An exclusive lock on a file, from [`StorageProvider::lock`](samestep_provider_traits::StorageProvider::lock). Dropping
-/// this value releases the lock. The next holder waits for the changes that the shard has in flight at that time, so
-/// the shard must keep running, or be dropped.
+/// An exclusive lock on a file, from [`StorageProvider::lock`](samestep_provider_traits::StorageProvider::lock). It covers
+/// all shards of the process. Dropping this value releases the lock. The next holder waits for the changes that any shard
+/// has begun under the lock, so those shards must keep running, or be dropped.
 #[derive(Debug)]
 pub struct UringLock {
     pub(super) lock: Lock,
-    core: Weak<ShardCore>,
-    thread_changes: Changes,
+    /// Dropped after the lock.
+    _slot: FenceSlot,
 }
+
+/// Its drop takes an ended fence out of the shard's rings. Other shards do that at their next completion.
+#[derive(Debug)]
+struct FenceSlot(Weak<ShardCore>);
 
 impl UringStorage {
     pub(super) fn open_and_lock(
@@ -37,16 +41,18 @@ impl UringStorage {
         let (storage, path) = (self.clone(), c_path(path));
         async move {
             let (path, mode) = (charge_error(path).await?, Mode::from_raw_mode(NEW_FILE_MODE));
-            let lock = storage.on_thread(move |root| {
-                Lock::take(|| Ok(File::from(rustix::fs::openat(root, &path, flags | OFlags::CLOEXEC, mode)?)))
+            let (core, route) = (&storage.core, storage.find_route(&path).await);
+            let changes = core.driver.borrow().changes().clone();
+            let lock = storage.on_thread(route, move |root| {
+                let open = || rustix::fs::openat(root, &path, flags | OFlags::CLOEXEC, mode);
+                Lock::take(changes, || Ok(File::from(open()?)))
             });
-            let (lock, core) = (lock.await?, &storage.core);
-            let lock =
-                UringLock { lock, core: Rc::downgrade(core), thread_changes: core.thread_changes.clone() };
-            if lock.lock.fence().is_some_and(|fence| !core.driver.borrow_mut().hold_fence(fence)) {
+            let lock = UringLock { lock: lock.await?, _slot: FenceSlot(Rc::downgrade(core)) };
+            if !core.driver.borrow_mut().hold_fences() {
+                lock.release();
                 return Err(io::Error::other(
                     "the ring has no slot for another lock: raise RLIMIT_NOFILE before the runtime is built, and hold \
-                     fewer than 8,000 locks per shard",
+                     fewer than 32,000 locks per process",
                 ));
             }
             Ok(lock)
@@ -54,11 +60,16 @@ impl UringStorage {
     }
 }
 
-impl Drop for UringLock {
+impl UringLock {
+    pub(super) fn release(self) {
+        self.lock.release();
+    }
+}
+
+impl Drop for FenceSlot {
     fn drop(&mut self) {
-        self.thread_changes.extend_fence(&self.lock);
-        if let (Some(fence), Some(core)) = (self.lock.fence(), self.core.upgrade()) {
-            core.driver.borrow_mut().release_fence(fence);
+        if let Some(core) = self.0.upgrade().filter(|core| !core.is_forked()) {
+            core.driver.borrow_mut().update_fences();
         }
     }
 }

@@ -10,6 +10,7 @@ mod mounts;
 pub(crate) mod pending_writes;
 mod range_read;
 pub(crate) mod read_many;
+mod routes;
 mod shared_read_index;
 pub(crate) mod shared_reads;
 pub(crate) mod stream;
@@ -43,7 +44,8 @@ use crate::base::budget::{self, charge_error};
 use crate::operations::OpFuture;
 use crate::shard::ShardCore;
 use crate::sys::{
-    Completion, CompletionHandler, Descriptor, DmaBuffer, OnDrop, RingId, Stat, Submission, TAG_IGNORED, own,
+    Completion, CompletionHandler, Descriptor, DmaBuffer, OnDrop, RingId, Route, Stat, Submission,
+    TAG_IGNORED, own,
 };
 
 /// The storage provider of one shard: files and directories below a root directory. All paths are relative to the root.
@@ -110,14 +112,9 @@ impl UringStorage {
     pub fn hard_link(&self, from: &Path, to: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         let (storage, from, to) = (self.clone(), c_path(from), c_path(to));
         async move {
-            storage
-                .operate(Submission::link_at(
-                    &storage.root,
-                    charge_error(from).await?,
-                    charge_error(to).await?,
-                ))
-                .await
-                .map(|_| ())
+            let (from, to) = (charge_error(from).await?, charge_error(to).await?);
+            let route = storage.route(&[&from, &to]).await;
+            storage.operate(Submission::link_at(&storage.root, from, to).on(route)).await
         }
     }
 
@@ -167,6 +164,8 @@ impl UringStorage {
             let is_read_only = flags & OFlags::RWMODE == OFlags::RDONLY;
             let options = if is_read_only { OpenOptions::read_only() } else { OpenOptions::read_write() };
             let options = if flags.contains(OFlags::DIRECT) { options.direct() } else { options };
+            // The file has all needed flags already.
+            _ = mounts::set_flags(&fd, flags);
             UringFile::new(storage.core, Arc::new(fd), options, &storage.mount).await
         }
     }
@@ -179,12 +178,7 @@ impl UringStorage {
     /// [`DirectoryNotEmpty`](ErrorKind::DirectoryNotEmpty), and the errors of `unlinkat`.
     pub fn remove_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         let (storage, path) = (self.clone(), c_path(path));
-        async move {
-            storage
-                .operate(Submission::remove_dir_at(&storage.root, charge_error(path).await?))
-                .await
-                .map(|_| ())
-        }
+        async move { storage.operate_at(charge_error(path).await?, Submission::remove_dir_at).await }
     }
 
     pub(crate) fn core(&self) -> &ShardCore {
@@ -192,24 +186,37 @@ impl UringStorage {
     }
 
     /// Performs an operation that has no owner.
-    async fn operate(&self, prepared: Submission) -> io::Result<u32> {
-        OpFuture::start(&self.core, RingId::Main, prepared, None, TAG_IGNORED, OnDrop::Leave).await.result()
+    async fn operate(&self, prepared: Submission) -> io::Result<()> {
+        let op = OpFuture::start(&self.core, RingId::Main, prepared, None, TAG_IGNORED, OnDrop::Leave);
+        op.await.result().map(drop)
     }
 
-    /// Like [`Self::operate`], for operations that return a descriptor.
+    /// Like [`Self::operate`], for an operation on one path.
+    async fn operate_at(
+        &self,
+        path: CString,
+        prepare: impl FnOnce(&Descriptor, CString) -> Submission,
+    ) -> io::Result<()> {
+        let route = self.route(&[&path]).await;
+        self.operate(prepare(&self.root, path).on(route)).await
+    }
+
+    /// Like [`Self::operate_at`], for operations that return a descriptor.
     async fn open_at(&self, path: CString, flags: OFlags, mode: u32) -> io::Result<OwnedFd> {
         if self.mount.may_open(flags)
             && self.core.may_access_cache().await
-            && let Some(opened) = mounts::open_cached(&self.root, &path, flags)
+            && let Some(opened) = self.core.slow_calls.time(|| mounts::open_cached(&self.root, &path, flags))
         {
             self.core.count_direct_call(0);
             return opened;
         }
-        let flags = i32::try_from(flags.bits()).expect("the open flags must fit an i32");
-        let prepared = Submission::open_at(&self.root, path, flags, mode).may_block(true);
-        let owner = Rc::new(PendingOpen(Rc::clone(&self.core))) as Rc<dyn CompletionHandler>;
+        let route = self.route(&[&path]).await;
+        let bits = i32::try_from(flags.bits()).expect("the open flags must fit an i32");
+        let prepared = Submission::open_at(&self.root, path, bits, mode).may_block(true).on(route);
+        let owner = Rc::new(PendingOpen(Rc::clone(&self.core), route)) as Rc<dyn CompletionHandler>;
         let op = OpFuture::start(&self.core, RingId::Main, prepared, Some(owner), TAG_IGNORED, OnDrop::Leave);
-        op.await.result().map(own)
+        // The file has all needed flags already.
+        op.await.result().map(own).inspect(|fd| _ = mounts::set_flags(fd, flags))
     }
 
     async fn open_file(self, path: CString, flags: OFlags, options: OpenOptions) -> io::Result<UringFile> {
@@ -232,8 +239,9 @@ impl UringStorage {
             Err(error) if error.kind() == ErrorKind::AlreadyExists && options.creation() != Creation::New => {
             }
             Err(error) if error.kind() == ErrorKind::Unsupported => {
-                let change = self.core.thread_changes.begin();
-                let removal = self.on_thread(move |root| {
+                let route = self.find_route(&path).await;
+                let change = self.core.driver.borrow().changes().begin();
+                let removal = self.on_thread(route, move |root| {
                     let _change = change;
                     remove_if_empty(root, &path)
                 });
@@ -252,12 +260,13 @@ impl UringStorage {
     async fn stat(&self, path: CString) -> io::Result<Stat> {
         if self.mount.is_local()
             && self.core.may_access_cache().await
-            && let Some(stat) = mounts::stat_cached(&self.root, &path)
+            && let Some(stat) = self.core.slow_calls.time(|| mounts::stat_cached(&self.root, &path))
         {
             self.core.count_direct_call(0);
             return stat;
         }
-        let prepared = Submission::statx(&self.root, path);
+        let route = self.route(&[&path]).await;
+        let prepared = Submission::statx(&self.root, path).on(route);
         let op = OpFuture::start(&self.core, RingId::Main, prepared, None, TAG_IGNORED, OnDrop::Leave);
         let (result, (stat, _)) = op.await.take::<(Box<Stat>, CString)>();
         result.map(|_| *stat)
@@ -266,10 +275,11 @@ impl UringStorage {
     /// Runs `job` on a thread that may block, with the root directory.
     async fn on_thread<T: Send + 'static>(
         &self,
+        route: Route,
         job: impl FnOnce(&OwnedFd) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let root = self.root.for_thread();
-        self.core.pool.run(move || job(&root)).await?
+        self.core.file_pools.run(route, move || job(&root)).await?
     }
 }
 
@@ -299,8 +309,9 @@ impl StorageProvider for UringStorage {
             let path = path?;
             let dirs: Vec<&Path> = path.ancestors().filter(|dir| !dir.as_os_str().is_empty()).collect();
             for dir in dirs.into_iter().rev() {
-                let made =
-                    storage.operate(Submission::mk_dir_at(&storage.root, c_path(dir)?, NEW_DIR_MODE)).await;
+                let made = storage
+                    .operate_at(c_path(dir)?, |root, dir| Submission::mk_dir_at(root, dir, NEW_DIR_MODE))
+                    .await;
                 match made {
                     Err(error) if error.kind() == ErrorKind::AlreadyExists => {
                         let stat = storage.stat(c_path(dir)?).await?;
@@ -308,7 +319,7 @@ impl StorageProvider for UringStorage {
                             return Err(error);
                         }
                     }
-                    made => drop(made?),
+                    made => made?,
                 }
             }
             Ok(())
@@ -324,29 +335,22 @@ impl StorageProvider for UringStorage {
                 return charge_error(Err(io::Error::new(ErrorKind::Unsupported, message))).await;
             };
             let path = charge_error(path).await?;
-            storage.operate(Submission::mk_dir_at(&storage.root, path, mode & 0o7777)).await.map(drop)
+            storage.operate_at(path, |root, path| Submission::mk_dir_at(root, path, mode & 0o7777)).await
         }
     }
 
     fn rename(&self, from: &Path, to: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         let (storage, from, to) = (self.clone(), c_path(from), c_path(to));
         async move {
-            storage
-                .operate(Submission::rename_at(
-                    &storage.root,
-                    charge_error(from).await?,
-                    charge_error(to).await?,
-                ))
-                .await
-                .map(|_| ())
+            let (from, to) = (charge_error(from).await?, charge_error(to).await?);
+            let route = storage.route(&[&from, &to]).await;
+            storage.operate(Submission::rename_at(&storage.root, from, to).on(route)).await
         }
     }
 
     fn remove(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         let (storage, path) = (self.clone(), c_path(path));
-        async move {
-            storage.operate(Submission::unlink_at(&storage.root, charge_error(path).await?)).await.map(|_| ())
-        }
+        async move { storage.operate_at(charge_error(path).await?, Submission::unlink_at).await }
     }
 
     fn remove_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
@@ -358,7 +362,8 @@ impl StorageProvider for UringStorage {
         let (storage, path) = (self.clone(), c_path(path));
         async move {
             let path = charge_error(path).await?;
-            storage.on_thread(move |root| list(root, &path)).await
+            let route = storage.find_route(&path).await;
+            storage.on_thread(route, move |root| list(root, &path)).await
         }
     }
 
@@ -374,7 +379,9 @@ impl StorageProvider for UringStorage {
         async move {
             let path = charge_error(path).await?;
             budget::charge().await;
-            let stat = match storage.mount.look_up(&storage.root, &path) {
+            let calls = &storage.core.slow_calls;
+            let cached = || calls.time(|| storage.mount.look_up(&storage.root, &path));
+            let stat = match if calls.is_paused() { None } else { cached() } {
                 Some(stat) => stat,
                 None => storage.stat(path).await,
             };
@@ -386,11 +393,12 @@ impl StorageProvider for UringStorage {
         let (storage, path) = (self.clone(), c_path(path));
         async move {
             let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-            let dir = Descriptor::new(storage.open_at(charge_error(path).await?, flags, 0).await?);
-            match storage.operate(Submission::fsync(&dir)).await {
+            let path = charge_error(path).await?;
+            let dir = Descriptor::new(storage.open_at(path.clone(), flags, 0).await?);
+            match storage.operate_at(path, |_, _| Submission::fsync(&dir)).await {
                 // Some network and shared file systems cannot sync directories.
                 Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
-                outcome => outcome.map(drop),
+                outcome => outcome,
             }
         }
     }
@@ -404,10 +412,15 @@ impl StorageProvider for UringStorage {
         async move { lock.await.map(Some) }
     }
 
+    fn unlock(&self, lock: UringLock) {
+        lock.release();
+    }
+
     fn space(&self) -> impl Future<Output = io::Result<Space>> + use<> {
         let storage = self.clone();
         async move {
-            let space = storage.on_thread(|root| Ok(rustix::fs::fstatvfs(root)?)).await?;
+            let space =
+                storage.on_thread(storage.mount.route(), |root| Ok(rustix::fs::fstatvfs(root)?)).await?;
             let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
             Ok(Space::new(bytes(space.f_blocks), bytes(space.f_bavail)))
         }
@@ -432,7 +445,7 @@ impl fmt::Debug for UringStorage {
 }
 
 /// An open operation in flight.
-struct PendingOpen(Rc<ShardCore>);
+struct PendingOpen(Rc<ShardCore>, Route);
 
 impl CompletionHandler for PendingOpen {
     /// Closes the new descriptor if the future of the open was dropped.
@@ -440,7 +453,7 @@ impl CompletionHandler for PendingOpen {
         if completion.owned.is_some()
             && let Ok(opened) = u32::try_from(completion.result)
         {
-            drop(close::PendingClose::start(&self.0, own(opened)));
+            drop(close::PendingClose::start(&self.0, own(opened), self.1));
         }
     }
 }
@@ -502,6 +515,7 @@ fn metadata_of(stat: &Stat) -> Metadata {
     metadata.created = stat.created();
     metadata.mode = Some(stat.permissions());
     metadata.id = Some(stat.number());
+    metadata.allocated = stat.allocated();
     metadata
 }
 

@@ -3,6 +3,7 @@
 //! Such a call must not wait for a disk or a server. `RESOLVE_CACHED` refuses a path that the kernel would have to look up.
 //! But a remote file system also asks its server at each open, and for current metadata. So those two calls are made only
 //! on the mount of the storage's root, if its type is known to be local. The root's descriptor keeps that mount in place.
+//! That is still no proof, so the shard also [times](crate::shard::direct::slow_calls) these calls.
 
 use std::cell::OnceCell;
 use std::ffi::CStr;
@@ -13,7 +14,7 @@ use rustix::fs::{Mode, OFlags, ResolveFlags, fcntl_setfl, openat2};
 use rustix::io::Errno;
 use samestep_provider_traits::OpenOptions;
 
-use crate::sys::Stat;
+use crate::sys::{Route, Stat};
 
 /// The mount of a storage's root directory.
 #[derive(Debug)]
@@ -46,7 +47,12 @@ impl RootMount {
         self.kind() != Kind::Remote
     }
 
-    /// Whether an open of a cached path with these flags cannot block.
+    /// The route of the operations on this mount. overlayfs has its own, because a layer below it may be remote.
+    pub(super) fn route(&self) -> Route {
+        self.id.filter(|_| self.kind() != Kind::Local).map_or(Route::Local, Route::of_mount)
+    }
+
+    /// Whether an open of a cached path with these flags should not block.
     pub(super) fn may_open(&self, flags: OFlags) -> bool {
         let is_change = flags.intersects(OFlags::CREATE | OFlags::TRUNC) || flags.contains(OFlags::TMPFILE);
         !is_change && self.is_local() && (self.kind() == Kind::Local || !flags.contains(OFlags::RDWR))
@@ -99,7 +105,18 @@ pub(super) fn may_be_remote(stat: &Stat, options: OpenOptions) -> bool {
 pub(super) fn open_cached(root: &OwnedFd, path: &CStr, flags: OFlags) -> Option<io::Result<OwnedFd>> {
     // Without `NONBLOCK`, the open would wait for the other end of a pipe, or for the holder of a lease.
     let opened = resolve(root, path, flags | OFlags::NONBLOCK, ON_ROOT_MOUNT)?;
-    Some(opened.and_then(|fd| Ok(fcntl_setfl(&fd, flags).map(|()| fd)?)))
+    Some(opened.and_then(|fd| Ok(set_flags(&fd, flags).map(|()| fd)?)))
+}
+
+/// Sets the status flags of a file, with `O_NOATIME` if this user owns it. Otherwise a read may update the access time, and
+/// so wait for the journal, even with `RWF_NOWAIT`.
+pub(super) fn set_flags(fd: &OwnedFd, flags: OFlags) -> rustix::io::Result<()> {
+    fcntl_setfl(fd, flags | OFlags::NOATIME).or_else(|_| fcntl_setfl(fd, flags))
+}
+
+/// Whether the kernel's cache shows that `path` does not leave the root's mount.
+pub(super) fn is_cached_on_root_mount(root: &OwnedFd, path: &CStr) -> bool {
+    resolve(root, path, OFlags::PATH, ON_ROOT_MOUNT).is_some()
 }
 
 /// Like [`open_cached`], for the metadata of the path.

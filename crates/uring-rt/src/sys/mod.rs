@@ -8,6 +8,7 @@
 mod driver;
 mod fork;
 pub(crate) mod frame_pointers;
+pub(crate) mod held_sockets;
 pub(crate) mod memory;
 mod nonblocking;
 mod ring;
@@ -26,14 +27,16 @@ pub(crate) use memory::pages::HUGE_BYTES;
 pub(crate) use memory::receive_buffers::Arena;
 pub use memory::registered_arena::DmaBuffer;
 pub(crate) use memory::registered_arena::{DmaArena, SpareBuffers};
-pub(crate) use nonblocking::{AT_ONCE_BYTES_MAX, Sink, read_at_once, send_at_once, unless_would_block};
+pub(crate) use nonblocking::{
+    AT_ONCE_BYTES_MAX, Sink, read_at_once, send_at_once, sleep_count, unless_would_block,
+};
 pub(crate) use ring::descriptor::Descriptor;
 pub(crate) use ring::handle::RingHandle;
 pub(crate) use ring::kernel::KernelRing;
 #[cfg(test)]
 pub(crate) use ring::mock::{Faults, MockRing, Seen};
 pub(crate) use ring::socket_address::{Address, Message};
-pub(crate) use ring::sqe::{Stat, Submission};
+pub(crate) use ring::sqe::{Route, Stat, Submission};
 pub(crate) use ring::syscalls::is_ready;
 pub(crate) use ring::threads::ThreadsRing;
 pub(crate) use ring::{Registered, Ring, Wait};

@@ -57,6 +57,14 @@ pub(crate) fn send_at_once(
     unless_would_block(rustix::net::sendmsg(fd, slices, &mut SendAncillaryBuffer::default(), flags))
 }
 
+/// How often this thread has waited in the kernel: its voluntary context switches.
+pub(crate) fn sleep_count() -> Option<libc::c_long> {
+    // SAFETY: the structure consists of numbers.
+    let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
+    // SAFETY: the call writes one such structure.
+    (unsafe { libc::getrusage(libc::RUSAGE_THREAD, &raw mut usage) } == 0).then_some(usage.ru_nvcsw)
+}
+
 /// The result of a non-blocking call, or `None` if it has to be repeated.
 pub(crate) fn unless_would_block<T>(result: rustix::io::Result<T>) -> Option<io::Result<T>> {
     match result {

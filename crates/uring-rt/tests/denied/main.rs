@@ -37,6 +37,7 @@ mod linux {
         ("seccomp_eperm", || denied(libc::EPERM)),
         ("seccomp_enosys", || denied(libc::ENOSYS)),
         ("seccomp_threads_by_default", threads_by_default),
+        ("seccomp_enter_alone", enter_alone),
         ("new_calls_eperm", || without_new_calls(libc::EPERM)),
         ("new_calls_enosys", || without_new_calls(libc::ENOSYS)),
         ("memlock_zero", memlock_zero),
@@ -104,6 +105,13 @@ mod linux {
         check_io(&runtime);
         let chosen = Runtime::builder().driver(DriverChoice::Threads).build().unwrap();
         assert_eq!(chosen.info().why_no_ring(), None);
+    }
+
+    fn enter_alone() {
+        filter::deny([libc::SYS_io_uring_enter; 3], 1).unwrap();
+        let runtime = Runtime::new().unwrap();
+        assert_eq!(runtime.info().driver(), Driver::Threads);
+        check_io(&runtime);
     }
 
     /// Older seccomp filters of containers deny the calls that they do not know.

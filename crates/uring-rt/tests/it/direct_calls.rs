@@ -196,3 +196,29 @@ fn a_dropped_call_of_a_stream_loses_no_byte() {
         });
     }
 }
+
+/// An update of the access time waits for the journal. The first open may create the file, so it goes through the ring.
+#[test]
+fn no_read_updates_the_access_time() {
+    for machine in machines() {
+        let (runtime, root) = (machine.runtime(), tempfile::tempdir().unwrap());
+        let (path, world) = (root.path().join("f"), runtime.providers(root.path(), 1).unwrap());
+        std::fs::write(&path, "abc").unwrap();
+        let adopted = std::fs::File::open(&path).unwrap();
+        adopted.set_times(std::fs::FileTimes::new().set_accessed(std::time::UNIX_EPOCH)).unwrap();
+        runtime.block_on(async {
+            let open = |options| world.storage().open(Path::new("f"), options);
+            let by_worker = open(OpenOptions::read_write().create()).await;
+            for file in
+                [by_worker, open(OpenOptions::read_only()).await, world.storage().file_from(adopted).await]
+            {
+                assert_eq!(file.unwrap().read_at(vec![0; 3], 0).await.1, b"abc");
+            }
+        });
+        assert_eq!(
+            std::fs::metadata(&path).unwrap().accessed().unwrap(),
+            std::time::UNIX_EPOCH,
+            "{machine:?}"
+        );
+    }
+}

@@ -7,9 +7,11 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use samestep_provider_traits::{
-    File, NetworkProvider, Providers, StorageProvider, TaskProvider, TcpListener, TimeProvider, UdpSocket,
+    File, NetworkProvider, OpenOptions, Providers, StorageProvider, TaskProvider, TcpListener, TcpStream,
+    TimeProvider, UdpSocket,
 };
 use samestep_test_support::{HANG_TIMEOUT, kernel, require, size};
+use samestep_uring_rt::Runtime;
 
 use crate::machine::Machine;
 
@@ -108,6 +110,91 @@ fn the_next_holder_of_a_lock_waits_for_a_write_in_flight() {
         successor.await.unwrap();
         write.await.unwrap().0.unwrap();
     });
+}
+
+#[test]
+fn a_dropped_lock_waits_for_the_writes_of_other_shards_and_an_unlocked_one_does_not() {
+    require!(kernel::io_uring());
+    let (root, runtimes) = (tempfile::tempdir().unwrap(), [(); 2].map(|()| Machine::Ring.runtime()));
+    let [locker, writer] = runtimes.each_ref().map(|runtime| runtime.providers(root.path(), 7).unwrap());
+    let lock = |name: &str| locker.storage().lock(name.as_ref());
+    let [unlocked, dropped] = ["unlocked", "dropped"].map(|name| runtimes[0].block_on(lock(name)).unwrap());
+    let (mut reader, pipe) = io::pipe().unwrap();
+    let (capacity, write) = runtimes[1].block_on(async {
+        let pipe = writer.storage().file_from(pipe).await.unwrap();
+        let capacity = pipe.write_at(vec![0; 4 << 20], 0).await.0.unwrap();
+        let write = writer.task().spawn("write", pipe.write_at(vec![0; 1], 0));
+        writer.task().yield_now().await;
+        (capacity, write)
+    });
+    locker.storage().unlock(unlocked);
+    runtimes[0].block_on(lock("unlocked")).unwrap();
+    drop(dropped);
+    let mut successor = Box::pin(lock("dropped"));
+    assert!(runtimes[0].block_on(locker.time().timeout(Duration::from_millis(30), &mut successor)).is_err());
+    io::Read::read_exact(&mut reader, &mut vec![0; capacity]).unwrap();
+    runtimes[1].block_on(write).unwrap().0.unwrap();
+    runtimes[0].block_on(successor).unwrap();
+}
+
+/// The kernel lists the files in the table of each ring.
+#[test]
+fn each_ring_that_writes_keeps_the_fence_of_a_lock_until_its_release() {
+    require!(kernel::io_uring());
+    samestep_test_support::fork::isolated(|| {
+        let rings_with_fence = || {
+            let infos = std::fs::read_dir("/proc/self/fdinfo").unwrap();
+            let infos = infos.filter_map(|entry| std::fs::read_to_string(entry.unwrap().path()).ok());
+            infos.filter(|info| info.contains("THE-LOCK")).count()
+        };
+        let root = tempfile::tempdir().unwrap();
+        let write = |runtime: &Runtime| {
+            let world = runtime.providers(root.path(), 7).unwrap();
+            let file =
+                runtime.block_on(world.storage().open("f".as_ref(), OpenOptions::read_write().create()));
+            runtime.block_on(file.unwrap().write_at("x", 0)).0.unwrap();
+        };
+        let [earlier, locker] = [(); 2].map(|()| Machine::Ring.runtime());
+        let world = locker.providers(root.path(), 7).unwrap();
+        let lock = locker.block_on(world.storage().lock("THE-LOCK".as_ref())).unwrap();
+        let later = Machine::Ring.runtime();
+        [&earlier, &later].into_iter().for_each(write);
+        assert_eq!(rings_with_fence(), 3);
+        drop(lock);
+        [&earlier, &later].into_iter().for_each(write);
+        assert_eq!(rings_with_fence(), 0);
+    });
+}
+
+/// The peer never reads, so the last send of the killed process lasts until TCP gives up.
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the test passes a directory to its own child process")]
+fn a_zero_copy_send_keeps_no_lock_of_a_killed_process() {
+    const TEST: &str = "killed::a_zero_copy_send_keeps_no_lock_of_a_killed_process";
+    require!(kernel::io_uring());
+    let runtime = Machine::Ring.build(|builder| builder.zero_copy_sends(Some(1)));
+    if let Some(root) = std::env::var_os(HOLDS) {
+        let world = runtime.providers(root, 7).unwrap();
+        runtime.block_on(async {
+            let _held = world.storage().lock("LOCK".as_ref()).await.unwrap();
+            let listener = world.network().bind(ANY_PORT.parse().unwrap()).await.unwrap();
+            println!("\nholds {}", listener.local_addr().unwrap());
+            let (stream, _) = listener.accept().await.unwrap();
+            loop {
+                stream.write_all(vec![1; 256 << 10]).await.0.unwrap();
+            }
+        });
+    }
+    let root = tempfile::tempdir().unwrap();
+    let mut holds = Command::new(std::env::current_exe().unwrap());
+    holds.args(["--exact", TEST, "--nocapture"]).env(HOLDS, root.path()).stdout(Stdio::piped());
+    let mut process = Killed(holds.spawn().unwrap());
+    let mut lines = BufReader::new(process.0.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let address: SocketAddr = lines.find_map(|line| line.strip_prefix("holds ")?.parse().ok()).unwrap();
+    let peer = std::net::TcpStream::connect(address).unwrap();
+    peer.peek(&mut [0]).unwrap();
+    drop(process);
+    runtime.block_on(runtime.providers(root.path(), 7).unwrap().storage().lock("LOCK".as_ref())).unwrap();
 }
 
 /// Calls `bind` until it succeeds. On a slow machine a call may fail, but only after retries of one second.

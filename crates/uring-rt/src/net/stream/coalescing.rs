@@ -1,23 +1,23 @@
 //! Lets the short sends of one poll share their packets.
 //!
 //! A send that is probably not the last one has `MSG_MORE`. The socket then has the bytes, as after any send, but holds a
-//! partial packet back. The last send releases it. If no such send comes, the end of the poll does.
+//! partial packet back. The last send releases it. If no such send comes, the end of the poll does. If the poll
+//! does not end, [`held_sockets`] does.
 
 use std::cell::Cell;
 use std::io::{self, IoSlice};
 use std::rc::{Rc, Weak};
 
-use rustix::net::sockopt::{set_tcp_cork, tcp_cork};
-
 use super::State;
 use crate::shard::direct::AfterPoll;
-use crate::sys::{Descriptor, send_at_once};
+use crate::sys::{Descriptor, held_sockets, send_at_once};
 
 #[derive(Default)]
 pub(super) struct Coalescing {
     /// Number of sends in the current poll, and in the last poll that had any.
     sends: Cell<u8>,
     sends_before: Cell<u8>,
+    /// The socket may hold bytes back, and is in the shard's list of such sockets.
     is_held: Cell<bool>,
 }
 
@@ -30,21 +30,26 @@ impl State {
         slices: &[IoSlice<'_>],
     ) -> Option<io::Result<usize>> {
         let is_short = slices.iter().map(|slice| slice.len()).sum::<usize>() < SHORT_BYTES;
-        let has_more = self.is_tcp && self.count_send() && is_short;
+        let Coalescing { is_held, .. } = &self.coalescing;
+        let has_more =
+            self.is_tcp && self.count_send() && is_short && (is_held.get() || self.core.held_sockets.add(fd));
+        is_held.set(is_held.get() || has_more);
         let sent = send_at_once(fd, slices, has_more)?;
-        self.coalescing.is_held.set(has_more);
+        if !has_more && is_held.take() {
+            self.core.held_sockets.remove(fd);
+        }
         Some(sent)
     }
 
-    /// Sends the bytes that the socket holds back. A reset would discard them.
+    /// Sends the bytes that the socket holds back. Call this before the descriptor is given up, because a reset would
+    /// discard them, and because a held socket stays open.
     #[inline]
     pub(super) fn push_held(&self) {
-        // Clearing `TCP_CORK` pushes, and leaves `TCP_NODELAY` as it is. If the user has set it, the user clears it.
-        if self.coalescing.is_held.take()
-            && let Some(fd) = self.fd.borrow().as_ref()
-            && tcp_cork(fd) != Ok(true)
-        {
-            let _is_closed = set_tcp_cork(fd, false);
+        if self.coalescing.is_held.take() {
+            let fd = self.fd.borrow();
+            let fd = fd.as_ref().expect("a socket that holds bytes back must be open");
+            held_sockets::push(fd);
+            self.core.held_sockets.remove(fd);
         }
     }
 
@@ -55,7 +60,8 @@ impl State {
             return false;
         }
         sends.set(sends.get().saturating_add(1));
-        sends.get() < sends_before.get() || self.receiving.has_unread()
+        // Unread bytes are further requests only if the stream has shown that it answers several in one poll.
+        sends.get() < sends_before.get() || sends_before.get() > 1 && self.receiving.has_unread()
     }
 }
 

@@ -21,6 +21,7 @@ impl State {
         if self.receiving.has_failed() || self.check_no_gap().is_err() {
             return None;
         }
+        self.push_held();
         let fd = self.fd.take()?.into_owned().expect("no operation may keep a quiet socket open");
         let mut unread = Vec::with_capacity(self.receiving.unread_bytes());
         Sink::over(&mut unread, |sink| Some(self.take_chunks(sink)))?.ok()?;

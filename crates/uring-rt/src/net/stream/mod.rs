@@ -65,7 +65,11 @@ struct State {
 }
 
 impl UringStream {
-    with_fd!(self, self.fd());
+    with_fd!(self, {
+        // The call may set `TCP_CORK`, which a later push could clear.
+        self.state.push_held();
+        self.fd()
+    });
 
     /// Wraps a TCP socket that has `TCP_NODELAY`. Accepted sockets inherit it from the listener.
     pub(super) fn new(core: Rc<ShardCore>, fd: OwnedFd) -> Self {
@@ -148,6 +152,7 @@ impl State {
 
     async fn close_when_quiet(&self) {
         self.until_quiet().await;
+        self.push_held();
         drop(self.fd.take());
         self.notify_all();
     }
@@ -163,6 +168,7 @@ impl State {
     fn close_if_dropped(&self) {
         if self.is_dropped() && self.is_send_in_flight() && !self.needs_fd() {
             self.discard_unread();
+            self.push_held();
             drop(self.fd.take());
         }
     }

@@ -18,7 +18,7 @@ use crate::base::budget;
 use crate::base::slots::Key;
 use crate::net::closed;
 use crate::operations::OpFuture;
-use crate::sys::{AT_ONCE_BYTES_MAX, Completion, CompletionHandler, Descriptor, OnDrop, Submission};
+use crate::sys::{AT_ONCE_BYTES_MAX, Completion, CompletionHandler, Descriptor, OnDrop, RingId, Submission};
 
 /// The sends that have to wait.
 #[derive(Default)]
@@ -118,14 +118,11 @@ impl State {
             None => return (Err(closed()), buf),
         };
         let owner = Rc::clone(self) as Rc<dyn CompletionHandler>;
-        let op = OpFuture::start(
-            &self.core,
-            self.core.ring_now(),
-            prepared,
-            Some(owner),
-            TAG_SEND,
-            OnDrop::Cancel,
-        );
+        let ring = match self.core.ring_now() {
+            RingId::Main if prepared.is_zero_copy() => RingId::ZeroCopy,
+            ring => ring,
+        };
+        let op = OpFuture::start(&self.core, ring, prepared, Some(owner), TAG_SEND, OnDrop::Cancel);
         let sending = self.sending();
         sending.is_in_flight.set(op.is_started());
         sending.send.set(op.key());

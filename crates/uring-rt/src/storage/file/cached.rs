@@ -1,10 +1,12 @@
-//! Reads from the page cache by a system call that cannot block.
+//! The calls on an open file that the shard makes itself, because they need not wait for the disk.
 
 use std::cell::Cell;
+use std::os::fd::OwnedFd;
 
-use samestep_provider_traits::IoBufMut;
+use samestep_provider_traits::{Access, IoBufMut};
 
 use super::State;
+use crate::storage::close::is_linked;
 use crate::sys::{AT_ONCE_BYTES_MAX, Stat, read_at_once};
 
 /// Predicts whether reads of a file find all their bytes in the page cache. An attempt costs a system call. After a
@@ -38,6 +40,12 @@ impl State {
         !self.options.is_direct() && len <= AT_ONCE_BYTES_MAX && self.cache_backoff.should_try()
     }
 
+    /// Whether the shard may close the file itself. Without writes, a close has no error to report.
+    pub(super) fn may_close_inline(&self, fd: &OwnedFd) -> bool {
+        let is_read_only = self.options.access() == Access::Read;
+        self.is_local && is_read_only && is_linked(fd) && !self.core.slow_calls.is_paused()
+    }
+
     /// Reads from the page cache, if it has all the bytes. So a read is short only at the end of the file.
     #[inline]
     pub(super) fn read_at_once(&self, buf: &mut impl IoBufMut, offset: u64) -> Option<usize> {
@@ -46,7 +54,7 @@ impl State {
         let is_end = |count| {
             self.is_local && Stat::cached(fd, false).is_some_and(|stat| offset + count as u64 >= stat.len())
         };
-        let read = read_at_once(fd, buf, offset, is_end);
+        let read = self.core.slow_calls.time(|| read_at_once(fd, buf, offset, is_end));
         if let Some(count) = read {
             self.cache_backoff.skipped_last.set(0);
             self.core.count_direct_call(count);

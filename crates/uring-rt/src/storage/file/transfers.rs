@@ -18,6 +18,7 @@ impl State {
     #[inline(always)]
     pub(super) fn start(self: &Rc<Self>, prepared: Submission, tag: Tag) -> OpFuture {
         let owner = Rc::clone(self) as Rc<dyn CompletionHandler>;
+        let prepared = prepared.on(self.route);
         self.track(OpFuture::start(&self.core, RingId::Main, prepared, Some(owner), tag, OnDrop::Leave))
     }
 
@@ -35,8 +36,14 @@ impl State {
             Some(device) if device.schedule().is_some() || device.polled_part_bytes().is_some() => {
                 self.start_on_device(device, prepared, tag, class)
             }
-            _ => self.start(prepared.may_block(self.may_be_remote), tag),
+            _ => self.start(prepared.may_block(self.needs_worker()), tag),
         }
+    }
+
+    /// Whether the kernel's first attempt at a read or write, on the shard's thread, may block.
+    #[inline]
+    fn needs_worker(&self) -> bool {
+        self.may_be_remote || !self.options.is_direct() && self.core.slow_calls.is_paused()
     }
 
     /// Starts a read or write on a device that is polled or scheduled.
@@ -169,7 +176,7 @@ impl State {
     pub(super) fn start_linked(self: &Rc<Self>, write: Submission, sync: Submission) -> OpFuture {
         let set = self.writes.begin();
         let owner = Rc::clone(self) as Rc<dyn CompletionHandler>;
-        let write = write.may_block(self.may_be_remote);
+        let write = write.may_block(self.needs_worker()).on(self.route);
         let op = OpFuture::start_linked(&self.core, write, sync, &owner, (write_tag(set), TAG_SYNC_DATA));
         if op.is_started() {
             self.op_started();

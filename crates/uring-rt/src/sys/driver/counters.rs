@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::samples::Samples;
-use super::{CompletionHandler, Driver, State};
+use super::{CompletionHandler, Driver, RingId, State};
 use crate::base::histogram::Histogram;
 use crate::base::latency_sampling::{OperationKind, Sampler};
 use crate::sys::ring::sqe::Opcode;
@@ -82,10 +82,11 @@ impl Driver {
 
     /// The statistics of each ring, the main one first. The counters remain after the rings are closed.
     pub(crate) fn rings(&self) -> Vec<RingStats> {
-        let name = |index| match index {
-            0 => "main",
-            index if self.latency == Some(index) => "latency",
-            _ => "poll",
+        let name = |index| match self.id_of(index) {
+            RingId::Main => "main",
+            RingId::Latency => "latency",
+            RingId::ZeroCopy => "zero-copy",
+            RingId::Poll => "poll",
         };
         let counts = self.counters_before.iter().chain(self.rings.iter().map(|state| &state.counters));
         let one = |(number, counters): (usize, &RingCounters)| {

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use super::{AwaitMode, Closed, CompletionHandler, Driver, Outcome, RingId, State, Tag};
 use crate::base::slots::Key;
-use crate::sys::ring::sqe::Submission;
+use crate::sys::ring::sqe::{Opcode, Submission};
 
 impl Driver {
     /// Like [`Self::start`], for a detached operation that may be [retracted](Self::retract).
@@ -44,7 +44,14 @@ impl Driver {
     pub(super) fn push_deferred(&mut self) {
         self.deferred_batch += 1;
         for index in 0..self.deferred.len() {
-            self.push(RingId::Main, &[self.deferred[index]]);
+            let sqe = self.deferred[index];
+            if matches!(sqe.op, Opcode::Fsync { .. }) {
+                let record = self.records.get(Key::from_bits(sqe.user_data));
+                let route = record.and_then(|record| record.payload.as_ref()).map_or_default(|it| it.route);
+                self.push_routed(route, &[sqe]);
+            } else {
+                self.push(RingId::Main, &[sqe]);
+            }
         }
         self.deferred.clear();
     }

@@ -3,7 +3,7 @@
 use std::mem::ManuallyDrop;
 use std::time::Duration;
 
-use super::{Driver, Effect, Phase, RingId, unrecorded};
+use super::{Driver, Effect, Phase, unrecorded};
 use crate::base::clock::monotonic;
 use crate::sys::ring::Wait;
 use crate::sys::ring::sqe::Opcode;
@@ -26,6 +26,7 @@ impl Driver {
             Phase::Leaked => return Err(self.in_flight()),
         }
         self.push_deferred();
+        self.flush_routes();
         let (mut moved_at, mut cancelled_at) = (monotonic(), None::<Duration>);
         while self.in_flight() > 0 {
             let now = monotonic();
@@ -44,8 +45,7 @@ impl Driver {
                 }
                 // A poll ring has no cancellation.
                 if should_cancel && self.poll != Some(index) {
-                    let ring = if index == 0 { RingId::Main } else { RingId::Latency };
-                    self.push(ring, &[unrecorded(Opcode::CancelAll)]);
+                    self.push(self.id_of(index), &[unrecorded(Opcode::CancelAll)]);
                 }
                 let submitted = self.submit_backlog(index, effects);
                 let timeout = Some(DRAIN_STEP.min(timeout - waited));
@@ -66,8 +66,8 @@ impl Driver {
         let left = self.in_flight();
         if left > 0 {
             // The kernel may still write to memory of records, arenas and rings, so none of it is ever freed.
+            // The records also keep the fences that wait for them.
             self.phase = Phase::Leaked;
-            self.leak_fences();
             return Err(left);
         }
         self.counters = self.counters();

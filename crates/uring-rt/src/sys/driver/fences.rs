@@ -1,72 +1,81 @@
-//! Keeps the fence of each lock until the changes that were in flight at its release have ended.
+//! Keeps the fences of all locks of this process in the file table of each ring that writes.
+//!
+//! A direct write can outlive its process, and the kernel frees the table only after the ring's last operation. So the
+//! next holder of any lock waits for that write. A ring gets the fences before its next write, because only its own thread
+//! may change its table. A ring for sockets gets none: a zero-copy send lasts as long as its peer likes.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::AsRawFd;
-use std::sync::Arc;
+use std::sync::Weak;
 
-use samestep_os_files::Fence;
+use samestep_os_files::{Fence, FenceWatch};
 
-use super::record::{Record, State};
 use super::{Driver, Phase};
-use crate::base::slots::Key;
 use crate::sys::ring::sqe::Opcode;
 
-/// The fences that are in the file tables of the rings.
+/// The fences of the process, by their numbers.
 #[derive(Default)]
 pub(super) struct Fences {
-    held: Vec<Arc<Fence>>,
-    /// The fences of dropped locks, each with the operations that it waits for.
-    pub(super) released: Vec<(Arc<Fence>, Vec<Key>)>,
+    watch: FenceWatch,
+    live: BTreeMap<u64, Weak<Fence>>,
+    /// The live fences that a ring may lack.
+    missing: BTreeSet<u64>,
 }
 
 impl Fences {
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<Fence>> {
-        self.held.iter().chain(self.released.iter().map(|(fence, _)| fence))
+    /// Whether a ring may keep the file of a fence that has ended.
+    #[inline]
+    pub(super) fn may_have_ended(&self) -> bool {
+        !self.live.is_empty() && self.watch.has_updates()
+    }
+
+    pub(super) fn handle_new_ring(&mut self) {
+        self.missing = self.live.keys().copied().collect();
     }
 }
 
 impl Driver {
-    /// Lets each ring that writes files keep `fence`, also after the end of this process. Returns `false` if one cannot.
-    pub(crate) fn hold_fence(&mut self, fence: &Arc<Fence>) -> bool {
-        self.fences.held.push(Arc::clone(fence));
-        let mut rings = self.rings.iter_mut().enumerate().filter(|(number, _)| self.latency != Some(*number));
-        rings.all(|(_, state)| state.ring.register_fence(fence.file().as_raw_fd()))
+    /// Lets each ring that writes files keep all fences. Returns `false` if one has too few slots.
+    #[inline]
+    pub(crate) fn hold_fences(&mut self) -> bool {
+        self.fences.missing.is_empty() && !self.fences.watch.has_updates() || self.hold_new_fences()
     }
 
-    /// Undoes [`Self::hold_fence`], once the changes that are in flight now have ended.
-    pub(crate) fn release_fence(&mut self, fence: &Arc<Fence>) {
-        let Some(at) = self.fences.held.iter().position(|held| Arc::ptr_eq(held, fence)) else { return };
-        let changes = self.records.iter().filter(|(_, record)| is_changing(record)).map(|(key, _)| key);
-        let released = (self.fences.held.swap_remove(at), changes.collect());
-        self.fences.released.push(released);
-        self.end_fences();
-    }
-
-    /// Drops the released fences whose operations have ended.
+    /// Takes the fences that have ended out of the rings, so that their files are closed.
     #[cold]
-    pub(super) fn end_fences(&mut self) {
-        let Self { fences, records, rings, phase, .. } = self;
-        fences.released.retain_mut(|(fence, keys)| {
-            keys.retain(|key| records.get(*key).is_some_and(is_changing));
-            if keys.is_empty() && *phase != Phase::Leaked {
-                for state in rings.iter_mut() {
-                    state.ring.unregister_file(fence.file().as_raw_fd());
-                }
+    pub(crate) fn update_fences(&mut self) {
+        for (number, fence) in self.fences.watch.take_updates() {
+            if let Some(fence) = fence {
+                self.fences.live.insert(number, fence);
+                self.fences.missing.insert(number);
+                continue;
             }
-            !keys.is_empty()
-        });
+            self.fences.live.remove(&number);
+            self.fences.missing.remove(&number);
+            if self.phase != Phase::Leaked {
+                self.file_rings().for_each(|ring| ring.unregister_fence(number));
+            }
+        }
     }
 
-    /// Keeps all fences until the process ends, if a change is in flight that the driver no longer awaits.
-    pub(super) fn leak_fences(&mut self) {
-        if self.records.iter().any(|(_, record)| is_changing(record)) {
-            std::mem::forget(std::mem::take(&mut self.fences));
-        }
+    #[cold]
+    fn hold_new_fences(&mut self) -> bool {
+        self.update_fences();
+        let mut missing = std::mem::take(&mut self.fences.missing);
+        missing.retain(|number| {
+            let Some(fence) = self.fences.live[number].upgrade() else { return false };
+            self.phase == Phase::Open
+                && !self.file_rings().all(|ring| ring.register_fence(*number, fence.file().as_raw_fd()))
+        });
+        self.fences.missing = missing;
+        self.fences.missing.is_empty()
     }
 }
 
-/// Whether the operation may still change a file or a name.
-fn is_changing(record: &Record) -> bool {
-    let changes = match record.op {
+/// Whether the operation may change a file or a name.
+#[inline(always)]
+pub(super) fn is_change(op: &Opcode) -> bool {
+    match op {
         Opcode::OpenAt { flags, .. } => flags & (libc::O_CREAT | libc::O_TRUNC) != 0,
         Opcode::Write { .. }
         | Opcode::Fallocate { .. }
@@ -77,6 +86,5 @@ fn is_changing(record: &Record) -> bool {
         | Opcode::UnlinkAt { .. }
         | Opcode::MkDirAt { .. } => true,
         _ => false,
-    };
-    changes && !matches!(record.state, State::Ended(_))
+    }
 }

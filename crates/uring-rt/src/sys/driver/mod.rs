@@ -18,6 +18,7 @@ mod outcome;
 mod polled;
 mod provided;
 mod record;
+mod routes;
 mod samples;
 pub(crate) mod split;
 mod turn;
@@ -29,6 +30,8 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::rc::Rc;
 use std::task::{Context, Waker};
 use std::time::Duration;
+
+use samestep_os_files::Changes;
 
 pub use self::counters::RingStats;
 pub(crate) use self::counters::{DriverCounters, RingCounters};
@@ -46,7 +49,7 @@ use crate::sys::memory::registered_arena::DmaArena;
 use crate::sys::ring::descriptor::{Descriptor, KeptOpen};
 use crate::sys::ring::handle::RingHandle;
 use crate::sys::ring::message::USER_DATA_SILENT;
-use crate::sys::ring::sqe::{Opcode, Sqe, Submission};
+use crate::sys::ring::sqe::{Opcode, Route, Sqe, Submission};
 
 /// The owner of an operation, such as a socket or file. Gets the results that no future awaits.
 pub(crate) trait CompletionHandler {
@@ -117,6 +120,8 @@ pub(crate) struct Driver {
     rings: Vec<RingState>,
     /// Index of the latency ring, if there is one.
     latency: Option<usize>,
+    /// Index of the ring for zero-copy sends, if there is one.
+    zero_copy: Option<usize>,
     /// Index of the poll ring, if it was created.
     poll: Option<usize>,
     /// Freed only after all rings are drained; otherwise leaked.
@@ -133,6 +138,9 @@ pub(crate) struct Driver {
     /// The files that are registered with the rings, which find a file's slot by the number of its descriptor.
     files: BTreeMap<RawFd, KeptOpen>,
     fences: fences::Fences,
+    /// The operations in flight that may change a file or a name.
+    changes: Changes,
+    routes: routes::Routes,
     counters: DriverCounters,
     /// Counters of rings that were closed.
     counters_before: Vec<RingCounters>,
@@ -141,8 +149,6 @@ pub(crate) struct Driver {
     phase: Phase,
     /// Whether the last turn woke a task.
     has_woken: bool,
-    /// Whether events on the latency ring wake a thread that waits on the main one.
-    are_events_signalled: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -166,6 +172,8 @@ struct RingState {
     backlog: VecDeque<Sqe>,
     in_flight: usize,
     counters: RingCounters,
+    /// Whether events on this ring wake a thread that waits on the main one.
+    are_events_signalled: bool,
 }
 
 /// Selects a ring.
@@ -175,6 +183,8 @@ pub(crate) enum RingId {
     Main,
     /// The ring whose events ask the running task to yield.
     Latency,
+    /// The ring for zero-copy sends. It holds no fence, see [`Driver::add_zero_copy_ring`].
+    ZeroCopy,
     /// The ring whose completions are polled from the device, see [`Driver::add_poll_ring`].
     Poll,
 }
@@ -207,17 +217,11 @@ impl Driver {
     ///
     /// If a ring does not accept its buffers.
     pub(crate) fn new(main: (RingHandle, Arena), latency: Option<(RingHandle, Arena)>) -> io::Result<Self> {
-        let new_state = |(ring, arena)| RingState {
-            ring: ManuallyDrop::new(ring),
-            arena: Some(ManuallyDrop::new(arena)),
-            supply: ProvidedBuffers::default(),
-            backlog: VecDeque::new(),
-            in_flight: 0,
-            counters: RingCounters::default(),
-        };
+        let new_state = |(ring, arena)| RingState::new(ring, Some(arena));
         let has_latency = latency.is_some();
         let mut this = Self {
             latency: has_latency.then_some(1),
+            zero_copy: None,
             poll: None,
             rings: std::iter::once(main).chain(latency).map(new_state).collect(),
             records: ManuallyDrop::new(Slots::new()),
@@ -229,12 +233,13 @@ impl Driver {
             arena: None,
             files: BTreeMap::new(),
             fences: fences::Fences::default(),
+            changes: Changes::default(),
+            routes: routes::Routes::default(),
             counters: DriverCounters::default(),
             counters_before: Vec::new(),
             samples: None,
             phase: Phase::Open,
             has_woken: false,
-            are_events_signalled: false,
         };
         for state in &mut this.rings {
             // SAFETY: the arena is freed only after the ring is idle and closed. Each buffer that the ring does not own
@@ -247,11 +252,23 @@ impl Driver {
         Ok(this)
     }
 
+    /// Adds the ring for zero-copy sends. Such a send lasts until its peer has acknowledged the bytes, even after the end of
+    /// this process. On the main ring, it would keep the fences of all locks for that long.
+    pub(crate) fn add_zero_copy_ring(&mut self, ring: RingHandle) {
+        self.zero_copy = Some(self.rings.len());
+        self.rings.push(RingState::new(ring, None));
+    }
+
+    /// The changes in flight. Jobs on threads are counted there too.
+    pub(crate) fn changes(&self) -> &Changes {
+        &self.changes
+    }
+
     /// Starts an operation. If it is awaited, its future polls the key. `owner` gets all other results.
     ///
     /// # Errors
     ///
-    /// Returns the operation if the driver was shut down.
+    /// Returns the operation if the driver was shut down, or if it is a write and the ring cannot hold all fences.
     #[inline]
     pub(crate) fn start(
         &mut self,
@@ -261,7 +278,12 @@ impl Driver {
         tag: Tag,
         await_mode: AwaitMode,
     ) -> Result<Key, Closed> {
+        let route = prepared.route;
         let (key, sqe) = self.record(ring, prepared, owner, tag, await_mode)?;
+        if route != Route::Local {
+            self.push_routed(route, &[sqe]);
+            return Ok(key);
+        }
         let index = self.index_of(ring);
         let state = &mut self.rings[index];
         if state.backlog.is_empty() && state.may_push(1) {
@@ -281,13 +303,14 @@ impl Driver {
         owner: &Rc<dyn CompletionHandler>,
         tags: (Tag, Tag),
     ) -> Result<Key, Closed> {
-        let main = RingId::Main;
+        let (main, route) = (RingId::Main, first.route);
+        let second = second.on(route);
         let (one, first) = self.record(main, first, Some(Rc::clone(owner)), tags.0, AwaitMode::Awaited)?;
         let Ok((_, second)) = self.record(main, second, Some(Rc::clone(owner)), tags.1, AwaitMode::Detached)
         else {
             unreachable!("the driver must stay open between two linked operations")
         };
-        self.push(main, &[Sqe { is_linked: true, ..first }, second]);
+        self.push_routed(route, &[Sqe { is_linked: true, ..first }, second]);
         Ok(one)
     }
 
@@ -301,14 +324,22 @@ impl Driver {
         await_mode: AwaitMode,
     ) -> Result<(Key, Sqe), Closed> {
         if self.phase != Phase::Open {
-            return Err(Closed::new(prepared, owner));
+            return Err(Closed::new(prepared, owner, libc::ECANCELED));
         }
-        let Submission { op, may_block, .. } = prepared;
-        let payload = if prepared.owned.is_some() {
+        let Submission { op, may_block, route, .. } = prepared;
+        if matches!(op, Opcode::Write { .. }) && !self.hold_fences() {
+            return Err(Closed::new(prepared, owner, libc::EMFILE));
+        }
+        let is_change = fences::is_change(&op);
+        let payload = if prepared.owned.is_some() || is_change || route != Route::Local {
             let mut payload = self.payloads.take();
             payload.owned = prepared.owned;
             payload.fills = prepared.fills;
             payload.charge = prepared.charge;
+            payload.route = route;
+            if is_change {
+                payload.change = Some(self.changes.begin());
+            }
             Some(payload)
         } else {
             None
@@ -380,16 +411,18 @@ impl Driver {
         !self.deferred.is_empty() || self.rings.iter().any(|state| state.ring.pending() > 0)
     }
 
-    /// Sets whether events on the latency ring wake a thread that waits on the main one. Without operations in flight
-    /// there, it stays off.
+    /// Sets whether events on the rings for sockets wake a thread that waits on the main one. For a ring without
+    /// operations in flight, it stays off.
     #[inline]
     pub(crate) fn signal_events(&mut self, are_signalled: bool) {
-        if let Some(state) = self.latency.and_then(|index| self.rings.get_mut(index))
-            && are_signalled != self.are_events_signalled
-            && (!are_signalled || !state.is_quiet())
-        {
-            self.are_events_signalled = are_signalled;
-            state.ring.signal_events(are_signalled);
+        for index in [self.latency, self.zero_copy] {
+            if let Some(state) = index.and_then(|index| self.rings.get_mut(index))
+                && are_signalled != state.are_events_signalled
+                && (!are_signalled || !state.is_quiet())
+            {
+                state.are_events_signalled = are_signalled;
+                state.ring.signal_events(are_signalled);
+            }
         }
     }
 
@@ -430,12 +463,7 @@ impl Driver {
     /// Registers a file with the rings. It stays open until [`Self::unregister_file`].
     pub(crate) fn register_file(&mut self, fd: &Descriptor) {
         self.files.insert(fd.as_raw_fd(), fd.keep_open());
-        // The latency ring does no reads or writes of files.
-        for (number, state) in self.rings.iter_mut().enumerate() {
-            if self.latency != Some(number) {
-                state.ring.register_file(fd.as_raw_fd());
-            }
-        }
+        self.file_rings().for_each(|ring| ring.register_file(fd.as_raw_fd()));
     }
 
     /// Undoes [`Self::register_file`]. If an operation still names the file, the file keeps its slots, because that
@@ -462,8 +490,22 @@ impl Driver {
         match ring {
             RingId::Main => 0,
             RingId::Latency => self.latency.unwrap_or(0),
+            RingId::ZeroCopy => self.zero_copy.unwrap_or(0),
             RingId::Poll => self.poll.unwrap_or(0),
         }
+    }
+
+    /// The inverse of [`Self::index_of`].
+    fn id_of(&self, index: usize) -> RingId {
+        let others = [RingId::Latency, RingId::ZeroCopy, RingId::Poll];
+        others.into_iter().find(|ring| index > 0 && self.index_of(*ring) == index).unwrap_or(RingId::Main)
+    }
+
+    /// The rings that read and write files.
+    fn file_rings(&mut self) -> impl Iterator<Item = &mut RingHandle> {
+        let poll = self.poll;
+        let rings = self.rings.iter_mut().enumerate();
+        rings.filter(move |(index, _)| *index == 0 || poll == Some(*index)).map(|(_, state)| &mut *state.ring)
     }
 
     /// Frees the record of an operation that has ended. Drop the outcome without a borrow of the driver.
@@ -509,6 +551,18 @@ impl Drop for Driver {
 }
 
 impl RingState {
+    fn new(ring: RingHandle, arena: Option<Arena>) -> Self {
+        Self {
+            ring: ManuallyDrop::new(ring),
+            arena: arena.map(ManuallyDrop::new),
+            supply: ProvidedBuffers::default(),
+            backlog: VecDeque::new(),
+            in_flight: 0,
+            counters: RingCounters::default(),
+            are_events_signalled: false,
+        }
+    }
+
     fn arena(&self) -> &Arena {
         self.arena.as_ref().expect("the ring must have receive buffers")
     }

@@ -115,14 +115,14 @@ fn set_filled<B: IoBufMut>(buf: &mut B, filled: Option<usize>) -> usize {
     count
 }
 
-/// The driver was shut down, so the operation was not started. Holds the values that it owned.
+/// The driver has refused to start the operation, usually because it was shut down. Holds the values that it owned.
 pub(crate) struct Closed(pub(crate) Box<Outcome>);
 
 impl Closed {
     #[cold]
-    pub(super) fn new(prepared: Submission, owner: Option<Rc<dyn CompletionHandler>>) -> Self {
+    pub(super) fn new(prepared: Submission, owner: Option<Rc<dyn CompletionHandler>>, errno: i32) -> Self {
         let kept = Owned { value: prepared.owned, filled: None };
-        Self(Box::new(Outcome { result: -libc::ECANCELED, owned: kept, _owner: owner }))
+        Self(Box::new(Outcome { result: -errno, owned: kept, _owner: owner }))
     }
 }
 

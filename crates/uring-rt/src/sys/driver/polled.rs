@@ -1,12 +1,11 @@
 //! The ring for polled devices. Long operations are split into [parts](crate::sys::driver::split) that the device takes
 //! in one piece. Operations that the device or its file system refuses go to the main ring.
 
-use std::mem::ManuallyDrop;
 use std::rc::Rc;
 
 use super::{
-    AwaitMode, Closed, Completion, CompletionHandler, Driver, Effect, Phase, ProvidedBuffers, RingCounters,
-    RingId, RingState, State, Submission, Tag,
+    AwaitMode, Closed, Completion, CompletionHandler, Driver, Effect, Phase, RingId, RingState, State,
+    Submission, Tag,
 };
 use crate::base::slots::Key;
 use crate::sys::ring::Ring;
@@ -26,21 +25,9 @@ impl Driver {
                 // The ring works without the registration, too.
                 let _ = ring.register_arena(arena);
             }
-            for fence in self.fences.iter() {
-                // This ring has as many slots as the main one, which has these files.
-                ring.register_fence(std::os::fd::AsRawFd::as_raw_fd(fence.file()));
-            }
+            self.fences.handle_new_ring();
             self.poll = Some(self.rings.len());
-            let (ring, backlog) = (ManuallyDrop::new(ring.into()), std::collections::VecDeque::new());
-            let counters = RingCounters::default();
-            self.rings.push(RingState {
-                ring,
-                arena: None,
-                supply: ProvidedBuffers::default(),
-                backlog,
-                in_flight: 0,
-                counters,
-            });
+            self.rings.push(RingState::new(ring.into(), None));
         }
     }
 

@@ -5,13 +5,15 @@
 
 use std::rc::Rc;
 
+use samestep_os_files::Change;
+
 use super::split::SplitTransfer;
 use super::{CompletionHandler, Outcome, Owned, RingId, Tag};
 use crate::base::slots::Key;
 use crate::io_scheduler::Charge;
 use crate::sys::ring::descriptor::KeptOpen;
 use crate::sys::ring::erased::Erased;
-use crate::sys::ring::sqe::Opcode;
+use crate::sys::ring::sqe::{Opcode, Route};
 use crate::sys::task::WakeTarget;
 
 /// The state of an operation in flight.
@@ -49,6 +51,9 @@ pub(super) struct Payload {
     pub(super) parts: Option<Box<SplitTransfer>>,
     /// The charge for the device's time. Dropped when the operation has ended.
     pub(super) charge: Option<Charge>,
+    /// Present until the end of an operation that may change a file or a name.
+    pub(super) change: Option<Change>,
+    pub(super) route: Route,
 }
 
 /// Empty payloads, so that an operation needs no allocation. There are never more than were in use at one time.

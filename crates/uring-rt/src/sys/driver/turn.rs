@@ -9,7 +9,7 @@ use super::{
 };
 use crate::base::preempt_flags::PreemptReason;
 use crate::base::slots::Key;
-use crate::sys::ring::sqe::Opcode;
+use crate::sys::ring::sqe::{Opcode, Route};
 use crate::sys::ring::{Cqe, Wait, is_retryable, picked_buffer};
 use crate::sys::task::WakeTarget;
 
@@ -46,7 +46,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Runs a turn of the latency ring and the poll ring, without waiting. Returns whether they allow the thread to
+    /// Runs a turn of all rings except the main one, without waiting. Returns whether they allow the thread to
     /// wait on the main ring.
     #[inline(never)]
     fn turn_others(&mut self, is_busy: bool, effects: &mut Vec<Effect>) -> io::Result<bool> {
@@ -158,8 +158,8 @@ impl Driver {
         if self.latency == Some(index) && self.rings[index].in_flight == 0 {
             self.preempt_flags.clear(PreemptReason::UrgentInFlight);
         }
-        if !self.fences.released.is_empty() {
-            self.end_fences();
+        if self.fences.may_have_ended() {
+            self.update_fences();
         }
         self.rings[index].counters.completions - before
     }
@@ -240,8 +240,11 @@ impl Driver {
         let record =
             self.records.get_mut(key).expect("the caller must check that the operation has a record");
         record.fd = None;
+        let mut route = Route::Local;
         if let Some(payload) = &mut record.payload {
             payload.charge = None;
+            payload.change = None;
+            route = payload.route;
         }
         if let Some(samples) = &mut self.samples {
             samples.end(key, &record.op);
@@ -268,6 +271,9 @@ impl Driver {
             State::Ended(_) | State::Part(..) => {
                 unreachable!("the kernel completed an operation after its last completion")
             }
+        }
+        if route != Route::Local {
+            self.leave_route(route);
         }
     }
 

@@ -32,10 +32,6 @@ impl JobQueue {
         self.take(*self.numbers.get(&user_data)?)
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.chains.len()
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.chains.is_empty()
     }

@@ -21,7 +21,7 @@ use crate::sys::memory::registered_arena::DmaArena;
 use crate::sys::ring::message::MessageSender;
 use crate::sys::ring::registered_files::FileSlots;
 use crate::sys::ring::syscalls::PUNCH_HOLE;
-use crate::sys::ring::{Cqe, Full, Registered, Ring, Wait};
+use crate::sys::ring::{Cqe, Full, Registered, Ring, Wait, is_retryable};
 
 /// An io_uring, used only by the thread that created it.
 #[expect(clippy::struct_excessive_bools, reason = "independent facts about the kernel")]
@@ -55,9 +55,14 @@ impl KernelRing {
     ///
     /// # Errors
     ///
-    /// The errors of `io_uring_setup`.
+    /// The errors of `io_uring_setup` and `io_uring_enter`.
     pub(crate) fn new(entries: u32, mode: CompletionMode, choices: &mut Vec<Choice>) -> io::Result<Self> {
-        Self::build(entries, Kind::Interrupting(mode), choices)
+        Self::build(entries, Kind::Interrupting(mode), SLOTS_MAX, choices)
+    }
+
+    /// Like [`Self::new`], for a ring that gets no operations on files. It has no table of files.
+    pub(crate) fn new_for_sockets(entries: u32, mode: CompletionMode) -> io::Result<Self> {
+        Self::build(entries, Kind::Interrupting(mode), 0, &mut Vec::new())
     }
 
     /// Creates a ring for polled reads and writes. Each [`Ring::enter`] polls the device for completions, and never
@@ -65,12 +70,12 @@ impl KernelRing {
     ///
     /// # Errors
     ///
-    /// The errors of `io_uring_setup`.
+    /// The errors of `io_uring_setup` and `io_uring_enter`.
     pub(crate) fn new_polled(entries: u32) -> io::Result<Self> {
-        Self::build(entries, Kind::Polled, &mut Vec::new())
+        Self::build(entries, Kind::Polled, SLOTS_MAX, &mut Vec::new())
     }
 
-    fn build(entries: u32, kind: Kind, choices: &mut Vec<Choice>) -> io::Result<Self> {
+    fn build(entries: u32, kind: Kind, slots_max: u16, choices: &mut Vec<Choice>) -> io::Result<Self> {
         let builder = |entries| builder(entries, kind);
         let uring = match builder(entries).setup_no_sqarray().build(entries) {
             Ok(uring) => {
@@ -117,13 +122,12 @@ impl KernelRing {
         // The kernel refuses a table with more slots than the process may have descriptors.
         let files_max = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
         let slots =
-            files_max.and_then(|max| u16::try_from(max).ok()).map_or(SLOTS_MAX, |max| max.min(SLOTS_MAX));
-        choices.push(match this.uring.submitter().register_files_sparse(slots.into()) {
-            Ok(()) => {
-                this.files = FileSlots::new(slots);
-                Choice::used(Feature::RegisteredFiles, "saves a lookup of the file per direct read or write")
-            }
-            Err(_) => Choice::unused(Feature::RegisteredFiles, "the kernel refused to register files"),
+            files_max.and_then(|max| u16::try_from(max).ok()).map_or(slots_max, |max| max.min(slots_max));
+        choices.push(if slots > 0 && this.uring.submitter().register_files_sparse(slots.into()).is_ok() {
+            this.files = FileSlots::new(slots);
+            Choice::used(Feature::RegisteredFiles, "saves a lookup of the file per direct read or write")
+        } else {
+            Choice::unused(Feature::RegisteredFiles, "the kernel refused to register files")
         });
         if this.uring.params().is_feature_no_iowait() {
             this.enter_flags |= ENTER_NO_IOWAIT;
@@ -132,6 +136,8 @@ impl KernelRing {
         } else {
             choices.push(Choice::unused(Feature::NoIoWait, "the kernel is older than 6.15"));
         }
+        // A seccomp filter may deny this call alone.
+        this.enter(Wait::No).or_else(|error| if is_retryable(&error) { Ok(()) } else { Err(error) })?;
         this.has_receive_limit = !this.is_polled && this.probe_receive_limit();
         choices.push(if this.has_receive_limit {
             Choice::used(Feature::MultishotReceive, "one submission receives many messages")
@@ -243,6 +249,15 @@ impl KernelRing {
             }
             _ => entry_of(sqe, fixed.is_some(), slot),
         }
+    }
+
+    fn fill_slot(&self, slot: u16, fd: RawFd) -> bool {
+        self.uring.submitter().register_files_update(slot.into(), &[fd]).is_ok()
+    }
+
+    fn empty_slot(&self, slot: u16) {
+        let is_emptied = self.fill_slot(slot, -1);
+        debug_assert!(is_emptied, "the slot is within the table, so this cannot fail");
     }
 
     fn register(&self) -> io::Result<u32> {
@@ -403,26 +418,39 @@ impl Ring for KernelRing {
     }
 
     fn register_file(&mut self, fd: RawFd) {
-        if !self.files.is_full() {
-            self.register_fence(fd);
-        }
-    }
-
-    fn register_fence(&mut self, fd: RawFd) -> bool {
-        let Some(slot) = self.files.take(fd) else { return false };
-        let is_registered = self.uring.submitter().register_files_update(slot.into(), &[fd]).is_ok();
-        if !is_registered {
+        if !self.files.is_full()
+            && let Some(slot) = self.files.take(fd)
+            && !self.fill_slot(slot, fd)
+        {
             self.files.release(fd);
         }
-        is_registered
     }
 
     fn unregister_file(&mut self, fd: RawFd) {
         if let Some(slot) = self.files.release(fd) {
-            // The slot is within the table and holds only this file, so this cannot fail.
-            let emptied = self.uring.submitter().register_files_update(slot.into(), &[-1]);
-            debug_assert!(emptied.is_ok(), "{emptied:?}");
+            self.empty_slot(slot);
         }
+    }
+
+    fn register_fence(&mut self, number: u64, fd: RawFd) -> bool {
+        if !self.files.has_fence(number)
+            && let Some(slot) = self.files.take_for_fence(number)
+            && !self.fill_slot(slot, fd)
+        {
+            self.files.release_fence(number);
+        }
+        self.files.has_fence(number)
+    }
+
+    fn unregister_fence(&mut self, number: u64) {
+        if let Some(slot) = self.files.release_fence(number) {
+            self.empty_slot(slot);
+        }
+    }
+
+    fn raise_worker_limit(&mut self, count: u32) {
+        // A kernel that refuses this has also refused the first limit.
+        self.limit_workers(count);
     }
 
     fn signal_events(&mut self, are_signalled: bool) {
@@ -644,7 +672,7 @@ thread_local! {
 const BUFFER_GROUP: u16 = 0;
 const VALGRIND_STEP: Duration = Duration::from_millis(4);
 /// The maximum number of registered files and fences per ring.
-const SLOTS_MAX: u16 = 8448;
+const SLOTS_MAX: u16 = 32_768 + 256;
 /// The longest single wait. Callers that wait longer check the clock and wait again.
 const TIMEOUT_MAX: Duration = Duration::from_secs(1 << 20);
 

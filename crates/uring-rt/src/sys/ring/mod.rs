@@ -106,11 +106,21 @@ pub(crate) trait Ring {
         let _ = fd;
     }
 
-    /// Like [`Self::register_file`], for a file that must stay open until the ring's last operation has ended. Returns
-    /// `false` if no slot is free. Only the kernel's ring outlives its process.
-    fn register_fence(&mut self, fd: RawFd) -> bool {
-        let _ = fd;
+    /// Keeps the file of the fence `number` open until the ring's last operation has ended, unless it does already.
+    /// Returns `false` if no slot is free. Only the kernel's ring outlives its process.
+    fn register_fence(&mut self, number: u64, fd: RawFd) -> bool {
+        let _ = (number, fd);
         true
+    }
+
+    /// Undoes [`Self::register_fence`], if the ring has that fence.
+    fn unregister_fence(&mut self, number: u64) {
+        let _ = number;
+    }
+
+    /// Lets up to `count` workers perform blocking operations at a time.
+    fn raise_worker_limit(&mut self, count: u32) {
+        let _ = count;
     }
 
     /// Undoes [`Self::register_file`]. Call it before the descriptor is closed. Operations in flight continue.

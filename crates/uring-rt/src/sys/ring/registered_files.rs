@@ -1,5 +1,7 @@
 //! Tracks the files that are registered with a ring, and their slots in its table.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::os::fd::RawFd;
 
 /// The table of slots. The kernel keeps a file open while it is in one.
@@ -7,14 +9,19 @@ use std::os::fd::RawFd;
 pub(crate) struct FileSlots {
     /// Indexed by descriptor, as these are small numbers. Holds the slot plus one, or 0 for no slot.
     slots: Vec<u16>,
+    /// The number of descriptors that have a slot.
+    files: usize,
+    /// The slot of each fence, by its number. The descriptor of a fence may be closed while it has a slot.
+    fences: BTreeMap<u64, u16>,
+    /// The slots that were never used, and those that are free again.
+    unused: Range<u16>,
     free: Vec<u16>,
-    count: usize,
 }
 
 impl FileSlots {
     /// Creates a table of `count` free slots.
     pub(crate) fn new(count: u16) -> Self {
-        Self { slots: Vec::new(), free: (0..count).rev().collect(), count: count.into() }
+        Self { unused: 0..count, ..Self::default() }
     }
 
     /// Assigns a free slot to `fd`. Returns `None` if no slot is free, or if the descriptor is too large.
@@ -25,7 +32,8 @@ impl FileSlots {
     pub(crate) fn take(&mut self, fd: RawFd) -> Option<u16> {
         assert_eq!(self.of(fd), None, "a file must be registered only once");
         let index = usize::try_from(fd).ok().filter(|fd| *fd < DESCRIPTORS_MAX)?;
-        let slot = self.free.pop()?;
+        let slot = self.take_free()?;
+        self.files += 1;
         if self.slots.len() <= index {
             self.slots.resize(index + 1, 0);
         }
@@ -37,13 +45,32 @@ impl FileSlots {
     pub(crate) fn release(&mut self, fd: RawFd) -> Option<u16> {
         let slot = self.of(fd)?;
         self.slots[usize::try_from(fd).ok()?] = 0;
+        self.files -= 1;
         self.free.push(slot);
         Some(slot)
     }
 
+    pub(crate) fn has_fence(&self, number: u64) -> bool {
+        self.fences.contains_key(&number)
+    }
+
+    /// Like [`Self::take`], for a fence without a slot.
+    pub(crate) fn take_for_fence(&mut self, number: u64) -> Option<u16> {
+        self.take_free().inspect(|slot| _ = self.fences.insert(number, *slot))
+    }
+
+    /// Like [`Self::release`], for a fence.
+    pub(crate) fn release_fence(&mut self, number: u64) -> Option<u16> {
+        self.fences.remove(&number).inspect(|slot| self.free.push(*slot))
+    }
+
+    fn take_free(&mut self) -> Option<u16> {
+        self.free.pop().or_else(|| self.unused.next())
+    }
+
     /// Whether no slot is left for a file that only wants the speed. The other slots are for the fences of locks.
     pub(crate) fn is_full(&self) -> bool {
-        self.free.is_empty() || self.count - self.free.len() >= FILES_MAX
+        self.free.is_empty() && self.unused.is_empty() || self.files >= FILES_MAX
     }
 
     /// The slot of `fd`, if it has one. Costs a load and a compare.

@@ -182,6 +182,31 @@ impl Opcode {
     }
 }
 
+/// The file system on which an operation may block. Each route has its own workers, so one that hangs stalls no other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Route {
+    /// No file system, or one that needs no server.
+    #[default]
+    Local,
+    /// A path that was not examined, because few such operations are in flight.
+    Unknown,
+    /// The mount with this id.
+    Mount(u32),
+    /// The target of a symbolic link, by the low bits of the link's inode number.
+    Link(u32),
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "routes with equal low bits only share their workers")]
+impl Route {
+    pub(crate) fn of_mount(id: u64) -> Self {
+        Self::Mount(id as u32)
+    }
+
+    pub(crate) fn of_link(inode: u64) -> Self {
+        Self::Link(inode as u32)
+    }
+}
+
 /// An operation, and all memory that it may touch.
 pub(crate) struct Submission {
     pub(crate) op: Opcode,
@@ -195,15 +220,32 @@ pub(crate) struct Submission {
     pub(crate) charge: Option<Charge>,
     /// The kernel's first attempt, in the submitting thread, could wait for a server. So a worker does the operation.
     pub(crate) may_block: bool,
+    pub(crate) route: Route,
 }
 
 impl Submission {
     fn new(fd: &Descriptor, op: Opcode, owned: Erased) -> Self {
-        Self { op, fd: Some(fd.keep_open()), owned: Some(owned), fills: None, charge: None, may_block: false }
+        Self {
+            op,
+            fd: Some(fd.keep_open()),
+            owned: Some(owned),
+            fills: None,
+            charge: None,
+            may_block: false,
+            route: Route::Local,
+        }
     }
 
     fn without_memory(fd: &Descriptor, op: Opcode) -> Self {
-        Self { op, fd: Some(fd.keep_open()), owned: None, fills: None, charge: None, may_block: false }
+        Self {
+            op,
+            fd: Some(fd.keep_open()),
+            owned: None,
+            fills: None,
+            charge: None,
+            may_block: false,
+            route: Route::Local,
+        }
     }
 
     /// The number of bytes that a read or write is to transfer. `None` for other operations.
@@ -220,6 +262,10 @@ impl Submission {
         self.transfer_bytes().map(|bytes| Transfer { direction, bytes })
     }
 
+    pub(crate) fn is_zero_copy(&self) -> bool {
+        matches!(self.op, Opcode::SendZeroCopy { .. })
+    }
+
     /// Adds the charge for the device's time, which is kept until the operation has ended.
     pub(crate) fn charged(self, charge: Charge) -> Self {
         Self { charge: Some(charge), ..self }
@@ -228,6 +274,11 @@ impl Submission {
     #[inline]
     pub(crate) fn may_block(self, may_block: bool) -> Self {
         Self { may_block, ..self }
+    }
+
+    #[inline]
+    pub(crate) fn on(self, route: Route) -> Self {
+        Self { route, ..self }
     }
 
     /// The range of the file that a write covers. `None` for other operations.
@@ -249,6 +300,7 @@ impl Submission {
             fills: Some(len),
             charge: None,
             may_block: false,
+            route: Route::Local,
         }
     }
 
@@ -266,6 +318,7 @@ impl Submission {
             fills: Some(len),
             charge: None,
             may_block: false,
+            route: Route::Local,
         }
     }
 
@@ -376,6 +429,7 @@ impl Submission {
             fills: None,
             charge: None,
             may_block: false,
+            route: Route::Local,
         }
     }
 
@@ -383,7 +437,15 @@ impl Submission {
         let seconds = i64::try_from(after.as_secs()).unwrap_or(i64::MAX);
         let after = Box::new([seconds, i64::from(after.subsec_nanos())]);
         let op = Opcode::Timeout { after: std::ptr::from_ref(&*after) };
-        Self { op, fd: None, owned: Some(Erased::new(after)), fills: None, charge: None, may_block: false }
+        Self {
+            op,
+            fd: None,
+            owned: Some(Erased::new(after)),
+            fills: None,
+            charge: None,
+            may_block: false,
+            route: Route::Local,
+        }
     }
 
     /// Receives a datagram through `message`, which the outcome returns.
@@ -402,6 +464,7 @@ impl Submission {
             fills: Some(len),
             charge: None,
             may_block: false,
+            route: Route::Local,
         }
     }
 
@@ -457,6 +520,11 @@ impl Stat {
 
     pub(crate) fn len(&self) -> u64 {
         self.raw.stx_size
+    }
+
+    /// The space that the file occupies in bytes, if the file system has reported it.
+    pub(crate) fn allocated(&self) -> Option<u64> {
+        (self.raw.stx_mask & libc::STATX_BLOCKS != 0).then(|| self.raw.stx_blocks.saturating_mul(512))
     }
 
     /// The bits of `S_IFMT`.
@@ -529,6 +597,7 @@ const STATX_WANTED: u32 = libc::STATX_TYPE
     | libc::STATX_INO
     | libc::STATX_MODE
     | libc::STATX_SIZE
+    | libc::STATX_BLOCKS
     | libc::STATX_MTIME
     | libc::STATX_ATIME
     | libc::STATX_BTIME

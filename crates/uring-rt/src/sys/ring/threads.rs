@@ -1,4 +1,4 @@
-//! A ring made of plain system calls: sockets are used when they are ready, files on a few threads.
+//! A ring made of plain system calls: sockets are used when they are ready, files on threads.
 //!
 //! For machines on which io_uring is blocked. The code above it is the same, and so are the ownership rules: threads
 //! may write to a buffer at any time until the completion, like the kernel.
@@ -35,10 +35,14 @@ pub(crate) struct ThreadsRing {
 }
 
 impl ThreadsRing {
+    /// The maximum number of threads for the operations on one file system.
+    pub(crate) const THREADS_MAX: u32 = 256;
+
     pub(crate) fn new() -> io::Result<Self> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         let completed = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
         epoll::add(&epoll, &completed, epoll::EventData::new_u64(POOL_EVENT), epoll::EventFlags::IN)?;
+        let state = Mutex::new(State { threads_max: Self::THREADS_MAX as usize, ..State::default() });
         Ok(Self {
             queued: VecDeque::new(),
             waiting: BTreeMap::new(),
@@ -46,7 +50,7 @@ impl ThreadsRing {
             done: Vec::new(),
             buffers: VecDeque::new(),
             epoll,
-            pool: Arc::new(Pool { state: Mutex::default(), has_jobs: Condvar::new(), completed }),
+            pool: Arc::new(Pool { state, has_jobs: Condvar::new(), completed }),
         })
     }
 
@@ -73,7 +77,7 @@ impl ThreadsRing {
                     while chain.last().is_some_and(|last| last.is_linked) {
                         chain.extend(self.queued.pop_front());
                     }
-                    Pool::submit(&self.pool, Chain(chain));
+                    self.pool.lock().jobs.push(Chain(chain));
                 }
             }
         }
@@ -221,13 +225,13 @@ impl Ring for ThreadsRing {
 
     fn enter(&mut self, wait: Wait) -> io::Result<()> {
         self.dispatch()?;
+        Pool::wake_one(&self.pool, self.pool.lock());
         self.collect();
-        // If jobs wait for a thread, check again soon.
-        let wait = match (wait, Pool::grow_if_stalled(&self.pool)) {
-            (Wait::AtMost(timeout), Growth::CheckAgain) => {
-                Wait::AtMost(Some(timeout.map_or(STALL, |timeout| timeout.min(STALL))))
+        let wait = match wait {
+            Wait::AtMost(timeout) if self.pool.lock().has_failed_start() => {
+                Wait::AtMost(Some(timeout.map_or(RETRY, |timeout| timeout.min(RETRY))))
             }
-            (wait, _) => wait,
+            wait => wait,
         };
         match wait {
             Wait::AtMost(timeout) if self.done.is_empty() => self.wait(timeout)?,
@@ -247,9 +251,8 @@ impl Ring for ThreadsRing {
         let has_ready_socket = || !self.waiting.is_empty() && is_ready(self.epoll.as_raw_fd(), libc::POLLIN);
         let has_pool_work = || {
             let state = self.pool.lock();
-            // Only an enter creates a thread for stalled jobs.
-            let is_stalled = |since| monotonic().saturating_sub(since) >= STALL;
-            !state.done.is_empty() || !state.jobs.is_empty() && state.stalled_since.is_none_or(is_stalled)
+            // Only an enter tries again to start a thread.
+            !state.done.is_empty() || state.has_failed_start() && state.may_start()
         };
         !self.done.is_empty() || has_pool_work() || has_ready_socket()
     }
@@ -257,6 +260,10 @@ impl Ring for ThreadsRing {
     unsafe fn give_buffer(&mut self, arena: &Arena, buffer: u16) {
         let len = u32::try_from(arena.buffer_bytes()).expect("a receive buffer must be smaller than 4 GiB");
         self.buffers.push_back((buffer, arena.address(buffer).expose_provenance(), len));
+    }
+
+    fn raise_worker_limit(&mut self, count: u32) {
+        self.pool.lock().threads_max = count as usize;
     }
 
     fn signal_events(&mut self, _: bool) {}
@@ -282,18 +289,25 @@ struct State {
     jobs: JobQueue,
     done: Vec<Cqe>,
     threads: usize,
+    threads_max: usize,
     idle: usize,
+    /// A thread was woken or started, and has not looked for a job yet.
+    is_waking: bool,
     is_closed: bool,
-    /// Since when jobs have been waiting without any thread starting one.
-    stalled_since: Option<Duration>,
+    /// When the system last refused a thread, unless one has started since.
+    refused_at: Option<Duration>,
 }
 
-/// Whether jobs are waiting for a thread.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Growth {
-    NotNeeded,
-    /// Check again: if no thread has started a job within [`STALL`], another thread is created.
-    CheckAgain,
+impl State {
+    /// Whether jobs wait for a thread that the system has refused.
+    fn has_failed_start(&self) -> bool {
+        self.refused_at.is_some() && !self.jobs.is_empty()
+    }
+
+    fn may_start(&self) -> bool {
+        let is_due = |refused_at| monotonic().saturating_sub(refused_at) >= RETRY;
+        self.threads < self.threads_max && self.refused_at.is_none_or(is_due)
+    }
 }
 
 // SAFETY: the addresses of an operation stay valid until its completion, on any thread. The threads of the pool have
@@ -301,39 +315,20 @@ enum Growth {
 unsafe impl Send for Chain {}
 
 impl Pool {
-    fn submit(this: &Arc<Self>, chain: Chain) {
-        let mut state = this.lock();
-        state.jobs.push(chain);
-        if state.idle < state.jobs.len() && state.threads < THREADS_CORE {
-            Self::add_thread(this, state);
-        } else {
+    /// Wakes or starts a thread if jobs wait, unless one is on its way. Each thread calls this before it runs a job. So
+    /// slow jobs all run at the same time, and a few threads serve a burst of short ones.
+    fn wake_one(this: &Arc<Self>, mut state: MutexGuard<'_, State>) {
+        if state.is_waking || state.jobs.is_empty() || state.idle == 0 && !state.may_start() {
+            return;
+        }
+        state.is_waking = true;
+        if state.idle > 0 {
             drop(state);
             this.has_jobs.notify_one();
+            return;
         }
-    }
-
-    /// Creates another thread if jobs have waited for [`STALL`]. All threads may be blocked forever, for example in
-    /// opening pipes that have no other end. Or the system could not create a thread when the jobs arrived.
-    fn grow_if_stalled(this: &Arc<Self>) -> Growth {
-        let mut state = this.lock();
-        if state.jobs.is_empty() {
-            state.stalled_since = None;
-            return Growth::NotNeeded;
-        }
-        let now = monotonic();
-        let since = *state.stalled_since.get_or_insert(now);
-        if now.saturating_sub(since) >= STALL {
-            state.stalled_since = Some(now);
-            if state.threads < THREADS_MAX {
-                Self::add_thread(this, state);
-            }
-        }
-        Growth::CheckAgain
-    }
-
-    /// Creates a thread. If the system refuses, [`Self::grow_if_stalled`] tries again later.
-    fn add_thread(this: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         state.threads += 1;
+        state.refused_at = None;
         drop(state);
         let pool = Arc::clone(this);
         let thread = thread::Builder::new().name("uring-rt files".into());
@@ -342,12 +337,17 @@ impl Pool {
             reason = "blocking operations need threads outside of any shard"
         )]
         if unpinned(|| thread.spawn(move || pool.work())).is_err() {
-            this.lock().threads -= 1;
+            let mut state = this.lock();
+            state.threads -= 1;
+            state.is_waking = false;
+            state.refused_at = Some(monotonic());
+            this.signal_event();
         }
     }
 
-    fn work(&self) {
+    fn work(self: &Arc<Self>) {
         let mut state = self.lock();
+        state.is_waking = false;
         loop {
             let Some(chain) = state.jobs.pop() else {
                 if state.is_closed {
@@ -358,20 +358,24 @@ impl Pool {
                 let (guard, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
                 state = guard;
                 state.idle -= 1;
-                if timeout.timed_out() && state.jobs.is_empty() && state.threads > THREADS_CORE {
+                state.is_waking = false;
+                if timeout.timed_out() && state.jobs.is_empty() && state.threads > THREADS_KEPT {
                     state.threads -= 1;
                     return;
                 }
                 continue;
             };
-            state.stalled_since = None;
-            drop(state);
+            Self::wake_one(self, state);
             let done = chain.run();
             state = self.lock();
             state.done.extend(done);
-            // The counter does not overflow, so this neither blocks nor fails.
-            let _ = rustix::io::write(&self.completed, &1_u64.to_ne_bytes());
+            self.signal_event();
         }
+    }
+
+    fn signal_event(&self) {
+        // The counter does not overflow, so this neither blocks nor fails.
+        let _ = rustix::io::write(&self.completed, &1_u64.to_ne_bytes());
     }
 
     fn clear_event(&self) {
@@ -446,14 +450,12 @@ fn interest(list: &[Sqe]) -> epoll::EventFlags {
 
 /// The epoll event of the pool's eventfd.
 const POOL_EVENT: u64 = u64::MAX;
-/// Up to this number, threads are created as soon as there are jobs for them.
-const THREADS_CORE: usize = 4;
-/// The maximum number of threads, including those created while others are blocked.
-const THREADS_MAX: usize = 256;
-/// How long a thread beyond `THREADS_CORE` waits for a job before it ends.
+/// The number of idle threads that never end.
+const THREADS_KEPT: usize = 4;
+/// How long any further thread waits for a job before it ends.
 const IDLE_MAX: Duration = Duration::from_secs(10);
-/// How long jobs wait before another thread is made for them.
-const STALL: Duration = Duration::from_millis(10);
+/// The pause after the system has refused a thread.
+const RETRY: Duration = Duration::from_millis(10);
 /// As many as a turn polls tasks. epoll reports further sockets first in the next call.
 const EVENTS_MAX: usize = 64;
 
