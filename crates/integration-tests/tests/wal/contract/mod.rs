@@ -125,6 +125,25 @@ fn changes_take_effect_in_order_and_survive_a_close() {
     });
 }
 
+/// Only this thread can end the sync, so a call or a drop that blocked it would never return.
+#[test]
+fn a_slow_disk_blocks_neither_100_callers_nor_the_last_drop() {
+    check(&[Kind::Send, Kind::Local], async |bench| {
+        let wal = bench.open(1).await;
+        let hold = bench.control.hold(Event::Sync);
+        let call = |wal: Handle| spawn_local(async move { wal.append(b"entry".to_vec()).await });
+        let callers: Vec<_> = std::iter::repeat_n(wal, 100).map(call).collect();
+        hold.reached().await;
+        let_others_run().await;
+        for caller in callers {
+            caller.abort();
+            assert!(caller.await.unwrap_err().is_cancelled());
+        }
+        drop(hold);
+        until("the log has ended", || !samestep_wal::is_in_use(&bench.root.join("log")).unwrap()).await;
+    });
+}
+
 #[test]
 fn calls_fail_after_another_handle_has_closed_the_log() {
     check(&SHARED, async |bench| {

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 
 use samestep_wal::{Index, Options, Wal};
 
-use super::{log, run};
+use super::{flip, log, run, segment};
 
 /// Shells complete the names of directories with a slash.
 #[test]
@@ -71,4 +71,26 @@ fn an_export_takes_the_memory_of_one_segment() {
         .output()
         .unwrap();
     assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
+}
+
+/// The flip is in a sector without a witness, in the last record of a recycled segment.
+#[test]
+fn a_flipped_bit_that_an_open_would_correct_is_corrected_in_the_copy() {
+    let (temp, dir) = log(true);
+    let (wal, _) = Wal::open(&dir, crate::support::small()).unwrap();
+    wal.prune_through(Index::new(12)).unwrap();
+    wal.rotate().unwrap();
+    let (index, newest) = (wal.append(&[0xa5; 3000]).unwrap(), wal.segment_count());
+    crate::support::kill(wal, &dir);
+    let newest = (1..20).map(|number| segment(&dir, number)).filter(|path| path.exists()).nth(newest - 1);
+    flip(&newest.unwrap(), 5800);
+    let verified = run(&dir, &["verify", "log"]);
+    assert!(verified.contains("a bit of byte 5800 has flipped"), "{verified}");
+    Wal::open_read_only(&dir).unwrap().0.read(index).unwrap_err();
+    let exported = run(&dir, &["export", "log", "copy"]);
+    assert!(exported.starts_with("exit 0"), "{exported}");
+    for name in ["copy", "log"] {
+        let (wal, _) = Wal::open(temp.path().join(name), Options::default()).unwrap();
+        assert_eq!(wal.read(index).unwrap().payload, [0xa5; 3000].as_slice(), "{name}");
+    }
 }
