@@ -58,7 +58,11 @@ impl Lock {
     }
 
     /// Like [`Self::take`], with another limit for the wait.
-    pub fn take_within(timeout: Duration, holder: Changes, open: impl Fn() -> io::Result<File>) -> io::Result<Self> {
+    pub fn take_within(
+        timeout: Duration,
+        holder: Changes,
+        open: impl Fn() -> io::Result<File>,
+    ) -> io::Result<Self> {
         let file = open()?;
         match file.try_lock() {
             Ok(()) => {}
@@ -125,7 +129,11 @@ impl Drop for Flock {
 }
 
 /// Waits until the operations of the former holder have ended. The caller must have the `flock` of `file`.
-#[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "a wait in the kernel would have no time limit")]
+#[expect(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "a wait in the kernel would have no time limit"
+)]
 fn wait_for_fence(file: &File, timeout: Duration) -> io::Result<()> {
     let began = std::time::Instant::now();
     while sys::is_range_locked(file) {

@@ -49,7 +49,8 @@ impl Default for FenceWatch {
     fn default() -> Self {
         let mut registry = unpoisoned(REGISTRY.get());
         let updates = registry.fences.iter().map(|(number, fence)| (*number, Some(Weak::clone(fence))));
-        let inbox = Arc::new(Inbox { has_updates: AtomicBool::new(true), updates: Mutex::new(updates.collect()) });
+        let inbox =
+            Arc::new(Inbox { has_updates: AtomicBool::new(true), updates: Mutex::new(updates.collect()) });
         registry.inboxes.retain(|inbox| inbox.strong_count() > 0);
         registry.inboxes.push(Arc::downgrade(&inbox));
         Self(inbox)

@@ -31,7 +31,8 @@ fn check_independence(tree: &Tree) -> Vec<Violation> {
     let is_shared = |(dir, users): &(&Path, Vec<&str>)| users.len() > 1 && !is_trait(&dir.to_string_lossy());
     let report = |(dir, users): (&Path, Vec<&str>)| {
         let users = users.join(" and ");
-        let what = format!("{users} depend on this crate, but may share only trait crates: give each its own code");
+        let what =
+            format!("{users} depend on this crate, but may share only trait crates: give each its own code");
         Violation::new(&dir.join("Cargo.toml"), 1, what)
     };
     users.into_iter().filter(is_shared).map(report).collect()

@@ -44,7 +44,8 @@ fn each_kind_of_lock_excludes_each_other() {
     let root = tempfile::tempdir().unwrap();
     for (holder, rival) in KINDS.into_iter().flat_map(|holder| KINDS.map(|rival| (holder, rival))) {
         let refused = || {
-            let opened = std::thread::scope(|scope| scope.spawn(|| with_log(rival, root.path(), || ())).join());
+            let opened =
+                std::thread::scope(|scope| scope.spawn(|| with_log(rival, root.path(), || ())).join());
             assert!(matches!(opened.unwrap(), Err(OpenError::Locked)), "{holder}, {rival}");
         };
         let both_locks = || {
@@ -81,12 +82,14 @@ fn each_kind_of_lock_waits_for_the_writes_of_a_former_log() {
 #[test]
 fn a_closed_log_opens_beside_a_change_that_hangs() {
     for driver in [DriverChoice::RingOrThreads, DriverChoice::Threads] {
-        let (root, runtime) = (tempfile::tempdir().unwrap(), Runtime::builder().driver(driver).build().unwrap());
+        let (root, runtime) =
+            (tempfile::tempdir().unwrap(), Runtime::builder().driver(driver).build().unwrap());
         let world = runtime.providers(root.path(), 1).unwrap();
         let fifo = root.path().join("fifo");
         rustix::fs::mkfifoat(rustix::fs::CWD, &fifo, 0o600.into()).unwrap();
         runtime.block_on(async {
-            let (wal, _) = LocalWal::open(world.storage().clone(), world.task(), "log", small()).await.unwrap();
+            let (wal, _) =
+                LocalWal::open(world.storage().clone(), world.task(), "log", small()).await.unwrap();
             // This open may create a file, and waits for the other end.
             let options = OpenOptions::read_only().create();
             drop(world.task().spawn("hangs", world.storage().open("fifo".as_ref(), options)));
@@ -118,6 +121,7 @@ fn a_close_after_a_dropped_call_keeps_the_next_open_waiting() {
 
 #[test]
 fn a_timeout_of_the_lock_has_its_own_error() {
-    let disk = Hooked::new(|op| if matches!(op, Op::Lock) { Err(ErrorKind::TimedOut.into()) } else { Ok(()) });
+    let disk =
+        Hooked::new(|op| if matches!(op, Op::Lock) { Err(ErrorKind::TimedOut.into()) } else { Ok(()) });
     assert!(matches!(Wal::open_on(disk, small()), Err(OpenError::LockTimeout)));
 }

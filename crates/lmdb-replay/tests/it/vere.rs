@@ -5,7 +5,8 @@ use std::path::Path;
 
 use samestep_lmdb_replay::lock::ProcessIds;
 use samestep_lmdb_replay::vere::maintain::{
-    Appender, ChopOptions, EpochFormat, MaintainError, PierSpec, Refusal, RollOptions, SalvageOptions, create_pier, plan_chop, plan_roll, salvage,
+    Appender, ChopOptions, EpochFormat, MaintainError, PierSpec, Refusal, RollOptions, SalvageOptions,
+    create_pier, plan_chop, plan_roll, salvage,
 };
 use samestep_lmdb_replay::vere::{
     Access, Depth, DiskVersion, EventError, Identity, Pier, Problem, StoredEvent, verify,
@@ -376,7 +377,8 @@ fn a_truncated_image_is_refused_by_verify_roll_and_chop() {
             let short = [0, 23, 79, PAGE, 2 * PAGE, 3 * PAGE - 1].map(|len| image[..len].to_vec());
             for bytes in short.into_iter().chain([vec![0; 3 * PAGE], [&image[..], &[0]].concat()]) {
                 fs::write(&path, &bytes).unwrap();
-                let is_found = problems(&root).iter().any(|it| matches!(it, Problem::SnapshotUnusable { .. }));
+                let is_found =
+                    problems(&root).iter().any(|it| matches!(it, Problem::SnapshotUnusable { .. }));
                 assert!(is_found && !is_allowed(), "{dir}, {} bytes", bytes.len());
             }
             fs::write(&path, &image).unwrap();

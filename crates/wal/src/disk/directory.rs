@@ -246,7 +246,11 @@ fn take(file: &File) -> io::Result<()> {
 }
 
 /// Fails with [`io::ErrorKind::TimedOut`] if `is_waiting` is still true after `timeout`.
-#[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "a wait in the kernel would have no time limit")]
+#[expect(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "a wait in the kernel would have no time limit"
+)]
 fn wait_while(is_waiting: impl Fn() -> bool, timeout: Duration) -> io::Result<()> {
     let began = std::time::Instant::now();
     while is_waiting() {

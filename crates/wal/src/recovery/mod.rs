@@ -413,7 +413,9 @@ impl Opening {
     fn explain(&self, op: &Op, error: io::Error) -> OpenError {
         match (self.phase, error.kind()) {
             (Phase::Lock, io::ErrorKind::WouldBlock) => OpenError::Locked,
-            (Phase::Lock, io::ErrorKind::TimedOut) if error.raw_os_error().is_none() => OpenError::LockTimeout,
+            (Phase::Lock, io::ErrorKind::TimedOut) if error.raw_os_error().is_none() => {
+                OpenError::LockTimeout
+            }
             (Phase::Lock | Phase::List, io::ErrorKind::NotFound) => OpenError::NotFound,
             _ => {
                 let error = DiskError::new(op, error);

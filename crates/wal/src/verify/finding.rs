@@ -22,7 +22,9 @@ impl Finding {
     pub(crate) fn new(file: Option<FileName>, problem: Problem) -> Self {
         let offset = match &problem {
             Problem::Damage(corruption) => corruption.offset,
-            Problem::Ambiguous { offset, .. } | Problem::Torn { offset, .. } | Problem::FlippedBit { offset } => *offset,
+            Problem::Ambiguous { offset, .. }
+            | Problem::Torn { offset, .. }
+            | Problem::FlippedBit { offset } => *offset,
             _ => 0,
         };
         Self { file, offset, problem }
@@ -203,7 +205,9 @@ impl fmt::Display for Problem {
                 "the {bytes} bytes from byte {offset} on are either a torn write or a corrupt record"
             ),
             Self::Torn { offset, bytes } => write!(f, "{bytes} bytes of a torn write at byte {offset}"),
-            Self::FlippedBit { offset } => write!(f, "a bit of byte {offset} has flipped, and can be corrected"),
+            Self::FlippedBit { offset } => {
+                write!(f, "a bit of byte {offset} has flipped, and can be corrected")
+            }
             Self::Unproven { bytes } => {
                 write!(f, "the records in the last {bytes} bytes are complete, but not proven durable")
             }

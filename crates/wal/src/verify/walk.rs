@@ -150,7 +150,8 @@ impl Verify {
 
     /// Corrects the flipped bit in `bytes` that an open would correct, if there is one.
     fn correct_tail(&mut self, bytes: &mut [u8], header: &SegmentHeader) {
-        let recovered = correct_and_recover(bytes, nonzero_len(bytes), header, self.recorded(header), self.tail);
+        let recovered =
+            correct_and_recover(bytes, nonzero_len(bytes), header, self.recorded(header), self.tail);
         if let Some(flip) = recovered.ok().and_then(|recovered| recovered.flip) {
             self.note(FileName::Segment(header.id), Problem::FlippedBit { offset: flip.offset });
         }

@@ -10,7 +10,8 @@ use rustix::fs::{AtFlags, FileType};
 
 use super::{StdDisk, check_no_segment};
 use crate::disk::blocks::{
-    Direct, ZEROS_BYTES, aligned_zeros, check_space, check_unused, failed_sync, incompressible, is_refusal, parts, split,
+    Direct, ZEROS_BYTES, aligned_zeros, check_space, check_unused, failed_sync, incompressible, is_refusal,
+    parts, split,
 };
 use crate::disk::fcntl::{is_exclusive, is_local};
 use crate::disk::links;

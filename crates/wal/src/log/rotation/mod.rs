@@ -237,7 +237,10 @@ impl Log {
     fn next_capacity(&self) -> u64 {
         let Active { end, capacity, .. } = self.active;
         let wanted = if end >= capacity / 2 { 4 * capacity.next_power_of_two() } else { capacity };
-        wanted.max(FIRST_CAPACITY).min(self.rotator.shortage.capacity_max.unwrap_or(u64::MAX)).min(self.segment_bytes_max)
+        wanted
+            .max(FIRST_CAPACITY)
+            .min(self.rotator.shortage.capacity_max.unwrap_or(u64::MAX))
+            .min(self.segment_bytes_max)
     }
 
     /// Whether the next segment will be a free file, so that none must be preallocated.
