@@ -8,9 +8,3 @@ use rustix::time::{ClockId, clock_gettime};
 pub(crate) fn monotonic() -> Duration {
     Duration::try_from(clock_gettime(ClockId::Monotonic)).expect("the monotonic clock must not be negative")
 }
-
-/// Like [`monotonic`], but it advances only every 1 to 10 ms, and takes a few nanoseconds to read.
-pub(crate) fn monotonic_coarse() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::MonotonicCoarse))
-        .expect("the monotonic clock must not be negative")
-}

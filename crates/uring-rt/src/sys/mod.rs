@@ -28,7 +28,7 @@ pub(crate) use memory::receive_buffers::Arena;
 pub use memory::registered_arena::DmaBuffer;
 pub(crate) use memory::registered_arena::{DmaArena, SpareBuffers};
 pub(crate) use nonblocking::{
-    AT_ONCE_BYTES_MAX, Sink, read_at_once, send_at_once, sleep_count, unless_would_block,
+    AT_ONCE_BYTES_MAX, Sink, monotonic_coarse, read_at_once, send_at_once, sleep_count, unless_would_block,
 };
 pub(crate) use ring::descriptor::Descriptor;
 pub(crate) use ring::handle::RingHandle;

@@ -6,6 +6,7 @@
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, AsRawFd};
+use std::time::Duration;
 
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags};
@@ -55,6 +56,15 @@ pub(crate) fn send_at_once(
     }
     let slices = &slices[..slices.len().min(libc::UIO_MAXIOV as usize)];
     unless_would_block(rustix::net::sendmsg(fd, slices, &mut SendAncillaryBuffer::default(), flags))
+}
+
+/// The monotonic clock with a resolution of 1 to 10 ms, which takes a few nanoseconds to read. In a static executable,
+/// rustix would make a system call for it.
+pub(crate) fn monotonic_coarse() -> Duration {
+    let mut now = libc::timespec::default();
+    // SAFETY: the call writes one such structure. If it fails, the time stays zero.
+    unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC_COARSE, &raw mut now) };
+    Duration::new(now.tv_sec.try_into().unwrap_or(0), now.tv_nsec.try_into().unwrap_or(0))
 }
 
 /// How often this thread has waited in the kernel: its voluntary context switches.

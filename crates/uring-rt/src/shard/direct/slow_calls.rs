@@ -5,8 +5,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use crate::base::clock::monotonic_coarse;
-use crate::sys::sleep_count;
+use crate::sys::{monotonic_coarse, sleep_count};
 
 /// Whether the shard may make calls on files itself.
 pub(crate) struct SlowCalls {
