@@ -1,12 +1,15 @@
 //! A log with default options can continue on a small disk, which is a real tmpfs.
 
 use std::collections::VecDeque;
+use std::ffi::CString;
 use std::fs;
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
+use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use samestep_provider_traits::{RandomProvider, SeededRandom};
-use samestep_test_support::{Missing, Mount, require, size};
+use samestep_test_support::{Capability, Missing, require, size};
 use samestep_wal::{CommitPolicy, Options};
 
 use super::files::Event;
@@ -16,10 +19,22 @@ use crate::support::small;
 
 const MIB: u64 = 1 << 20;
 
-impl Bench {
+/// A tmpfs. The command `mount` would be a child process, whose copies of descriptors keep the locks of other tests.
+struct Tmpfs<'a>(&'a Path);
+
+impl Drop for Tmpfs<'_> {
     /// The unmount is lazy, because the thread of a closed `SendWal` may still have the directory open.
-    fn mount(&self, bytes: u64) -> Result<Mount, Missing> {
-        Mount::new(&["-t", "tmpfs", "-o", &format!("size={bytes}"), "none"], &self.root).map(Mount::lazy)
+    fn drop(&mut self) {
+        unmount(self.0, UnmountFlags::DETACH).unwrap();
+    }
+}
+
+impl Bench {
+    fn mount(&self, bytes: u64) -> Result<Tmpfs<'_>, Missing> {
+        let options = CString::new(format!("size={bytes}")).unwrap();
+        mount("none", &self.root, "tmpfs", MountFlags::empty(), &*options)
+            .map_err(|error| Capability::Mount.missing(format!("tmpfs: {error}")))?;
+        Ok(Tmpfs(&self.root))
     }
 
     /// Lets another file take all but `bytes_left` of the free space.
