@@ -47,6 +47,7 @@ impl Control {
     }
 
     /// Lets the provider's `allocate` reserve no space, as on ZFS.
+    #[cfg(target_os = "linux")]
     pub(super) fn allocate_holes(&self) {
         self.0.0.lock().unwrap().allocates_holes = true;
     }
