@@ -63,6 +63,17 @@ fn a_saved_failure_of_flaky_and_lines_with_delays_keep_their_runs() {
 }
 
 #[test]
+fn a_failure_with_a_manifest_survives_the_search_of_another_command_and_replays() {
+    let project = require!(Project::copy_of("tests/golden/manifest"));
+    c::compile(&project.path(""), "bare", BARE, &BARE_FLAGS);
+    for name in [".written-files", "project.json", "regression.txt", "report.json"] {
+        project.write(&format!("sim-failures/1/{name}"), &project.read(name));
+    }
+    project.expect("flaky --runs 1 -- true", 0, "PASSED");
+    project.expect("replay sim-failures/1", 1, "the child is late");
+}
+
+#[test]
 fn lines_with_a_late_operation_of_a_ring_keep_their_runs() {
     let project = require!(Project::copy_of("tests/golden/ring"));
     c::compile(&project.path(""), "bare", BARE, &[&BARE_FLAGS[..], &["-DRING"]].concat());

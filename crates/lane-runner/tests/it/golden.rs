@@ -1,4 +1,4 @@
-//! The lock file, the seeds and the reports of shards that the first release wrote.
+//! The lock file, the seeds and the reports of shards that releases wrote.
 
 use std::fs;
 
@@ -25,6 +25,12 @@ fn the_reports_of_shards_merge() {
     workspace.run_with("merge shard-1.json shard-2.json --report all.json", SUITE).check(0, &["kept/steps"]);
     let all: Value = serde_json::from_slice(&fs::read(workspace.path().join("all.json")).unwrap()).unwrap();
     assert_eq!([&all["iterations"], &all["summary"]["held"], &all["summary"]["caught"]], [4, 1, 1]);
+}
+
+#[test]
+fn the_reports_with_a_masked_transcript_merge() {
+    let merged = with_golden_files().run_with("merge masked-1.json masked-2.json", SUITE);
+    merged.check(0, &["passed   kept/steps  4 runs", "digest 4be6"]);
 }
 
 fn with_golden_files() -> Workspace {

@@ -13,6 +13,21 @@ fn a_directory_of_each_version_opens() {
     ["v1", "v2"].into_iter().for_each(open);
 }
 
+#[test]
+fn a_backup_of_version_2_restores() {
+    MemoryWorld::new(1).block_on(async |world| {
+        let backup = include_bytes!("../golden/backup-v2").to_vec();
+        world.storage().preload(Path::new("backup"), Some(backup), 0o600).await.unwrap();
+        let cluster = Cluster::new(world, 1, std::convert::identity);
+        let node = cluster.open(cluster.options(1).restore_from("backup")).await.unwrap();
+        let parts = node.read(|list| list.0.iter().map(|part| (part[1], part.len())).collect::<Vec<_>>());
+        assert_eq!(
+            parts.await.unwrap(),
+            [(b'@', 2701), (0x0b, 2401), (b'W', 2401), (0xf6, 2401), (b'o', 2401)]
+        );
+    });
+}
+
 fn open(version: &str) {
     MemoryWorld::new(1).block_on(async |world| {
         let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(version);
