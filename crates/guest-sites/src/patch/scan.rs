@@ -35,9 +35,14 @@ pub(super) fn scan<'a>(binary: &Binary<'a>, group: Group, atomic_functions: &[Ra
 /// The sorted addresses at which one of the patterns matches.
 fn candidates(binary: &Binary<'_>, patterns: &[Pattern]) -> Vec<u64> {
     let mut candidates = Vec::new();
-    for (pair, is_possible) in patterns {
-        let (text, mut offset) = (binary.text.bytes, 0);
-        while let Some(found) = find_pair(text, offset, *pair) {
+    let text = binary.text.bytes;
+    // All patterns search one chunk while it is in the cache, so the code is read from memory only once.
+    let chunks = (0..text.len()).step_by(CHUNK_BYTES);
+    for (start, (pair, is_possible)) in chunks.flat_map(|start| patterns.iter().map(move |it| (start, it))) {
+        // A pair may end in the first byte of the next chunk.
+        let searched = &text[..text.len().min(start + CHUNK_BYTES + 1)];
+        let mut offset = start;
+        while let Some(found) = find_pair(searched, offset, *pair) {
             offset = found + 1;
             if is_possible(text, found) {
                 candidates.push(binary.text.address + found as u64);
@@ -129,4 +134,5 @@ fn ends_with_comparison(code: &[u8]) -> bool {
     )
 }
 
+const CHUNK_BYTES: usize = 128 << 10;
 const LOOK_BEHIND_BYTES: u64 = 40;

@@ -74,6 +74,9 @@ fn data_dirs(root: &Path) -> Vec<PathBuf> {
 
 /// The canonical path that `path` has after its missing directories are created.
 fn resolve(path: &Path) -> io::Result<PathBuf> {
+    if let Ok(real) = fs::canonicalize(path) {
+        return Ok(real);
+    }
     let mut real = PathBuf::new();
     for part in std::path::absolute(path)?.components() {
         if part == Component::ParentDir {
@@ -90,6 +93,10 @@ fn resolve(path: &Path) -> io::Result<PathBuf> {
 ///
 /// `path` must exist, so its links have no cycle.
 fn leads_through<'r>(path: &Path, removed: &'r [PathBuf]) -> io::Result<Option<&'r PathBuf>> {
+    // A canonical path has no link, so its resolution visits only its ancestors.
+    if fs::canonicalize(path)? == path {
+        return Ok(removed.iter().find(|removed| path.starts_with(removed)));
+    }
     for part in path.ancestors() {
         let Some(name) = part.file_name() else { continue };
         let dir = fs::canonicalize(parent(part))?;
