@@ -54,8 +54,8 @@
 //! - the terminal in `COLUMNS`, `LINES`, `TERM` and `NO_COLOR`;
 //! - the thread counts that thread pools read from the environment, and further variables.
 //!
-//! Neighbouring iterations differ in each of these. If a machine has only one choice, such as one CPU or no locale but
-//! `C`, the report names it in a line `not varied`.
+//! The first two iterations differ in each of these, and a hundred combine each pair of their values. If a machine has
+//! only one choice, such as one CPU or no locale but `C`, the report names it in a line `not varied`.
 //!
 //! # When a check passes
 //!
@@ -73,8 +73,10 @@
 //!
 //! The check prints one line per lane, the details of each failure and the time per lane, and returns an exit code.
 //! `--report` writes the same as an HTML page, JUnit XML, JSON or text. After a mismatch, further runs change one
-//! condition at a time, and the report names the cause. If `samestep` or `samestep-check` is in `PATH`, runs on
-//! simulated nodes then distinguish the date, random bytes and thread order.
+//! condition at a time, and the report names the cause. The check then bisects over the lane's hash seeds, random
+//! numbers, clock reads, variables, CPU counts and directory listings, and reports each call that matters with its file
+//! and line. If `samestep` or `samestep-check` is in `PATH`, runs on simulated nodes also give two commands that
+//! reproduce the mismatch exactly.
 //!
 //! - `--shard i/n` runs a part of the iterations on one of n machines. `merge` then gives the verdicts of the whole
 //!   check.

@@ -13,8 +13,8 @@ macro_rules! with_features {
     ($command:literal) => {
         concat!(
             $command,
-            " --features samestep-emission/prometheus,samestep-lmdb-replay/cli,samestep-lmdb-replay/ipc,",
-            "samestep-uring-rt/cli,samestep-wal/cli",
+            " --features samestep-emission/prometheus,samestep-lane-runner/check,samestep-lmdb-replay/cli,",
+            "samestep-lmdb-replay/ipc,samestep-uring-rt/cli,samestep-wal/cli",
         )
     };
 }

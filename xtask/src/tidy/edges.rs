@@ -105,9 +105,10 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
         ("lane-runner", "replay-traits")
         | ("sim" | "guest", "interpose")
         | ("tokio-providers" | "uring-rt", "os-files")
+        | ("sim" | "lane-runner", "blame")
         // A process has one mask for all its reports.
         | ("sim" | "lane-runner" | "compose" | "cli", "secrets") => None,
-        ("lane-runner", _) => Some("lane-runner's library may depend on replay-traits and secrets only"),
+        ("lane-runner", _) => Some("lane-runner's library may depend on replay-traits, blame and secrets only"),
         (from, "provider-traits") if is_provider(from) => None,
         (from, _) if is_provider(from) => Some("providers may depend on provider-traits only"),
         (from, to) if LOWER_LAYERS.contains(&(from, to)) => None,

@@ -87,6 +87,10 @@ const MODULES: &[(&str, &[&str])] = &[
     ("crates/provider-adapters/src", &["lent"]),
     // Functions that the linker uses instead of those of the C library.
     ("crates/interpose/src", &["functions"]),
+    // Overwrites functions of the C library and of std in an experiment, and changes a setting of the allocator.
+    ("crates/blame/src", &["sys", "heap"]),
+    // Calls the C library as other languages do.
+    ("crates/blame/tests/it", &["raw"]),
     // Opens an LMDB environment, and calls the `main` of a test binary.
     ("programs", &["heed", "harness"]),
     // Maps files.

@@ -5,6 +5,7 @@
 pub(crate) mod alias;
 pub(crate) mod bisect;
 pub(crate) mod builds;
+pub(crate) mod debug;
 pub(crate) mod project;
 mod rustflags;
 pub(crate) mod sanitizer;

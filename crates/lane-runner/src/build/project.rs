@@ -88,6 +88,13 @@ impl Project {
         }
     }
 
+    /// The name of the profile in which `program` was built.
+    pub(crate) fn profile(&self, program: &Path) -> String {
+        let directory = program.ancestors().nth(if self.binary.is_example { 2 } else { 1 });
+        let name = directory.and_then(Path::file_name).unwrap_or_default().to_string_lossy();
+        if name == "debug" { "dev".to_owned() } else { name.into_owned() }
+    }
+
     /// The command that builds `program` with the same profile and runs it, as typed in `here`. Uses an alias of the
     /// project if there is one.
     pub(crate) fn command(&self, program: &Path, here: &Path) -> String {
@@ -95,10 +102,8 @@ impl Project {
         if is_here && let Some(alias) = alias::find(here, &self.package, &self.binary.name) {
             return format!("cargo {alias} determinism");
         }
-        let mut dirs = program.ancestors().skip(if self.binary.is_example { 2 } else { 1 });
-        let profile = dirs.next().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
-        let profile = match &*profile {
-            "debug" => String::new(),
+        let profile = match &*self.profile(program) {
+            "dev" => String::new(),
             "release" => " --release".to_owned(),
             other => format!(" --profile {other}"),
         };

@@ -19,7 +19,7 @@ use crate::run::process::WorkerCommand;
 /// Each lane runs `--iterations` times, each time in a fresh process. The processes differ in everything that must not
 /// change a transcript: hash seeds, address layout, heap contents, environment, user, locale, time zone, file system,
 /// current directory, number of CPUs and threads. Every transcript must equal the first one byte for byte, and have the
-/// digest in determinism.lock. After a mismatch, further runs find the condition that causes it.
+/// digest in determinism.lock. After a mismatch, further runs find the condition and the source line that cause it.
 #[derive(Debug, Parser)]
 #[command(after_help = AFTER_HELP, args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 pub(crate) struct Cli {
@@ -290,7 +290,7 @@ Environment:
   SAMESTEP_LONG=1         also run the lanes that `--list` marks as long, unless --lane is given
   SAMESTEP_COMMAND        the command that reports print to reproduce a run
                           [default: the cargo command for this program]
-  SAMESTEP_OTHER_TMPDIR   a directory on another file system, for every second run; empty for none
+  SAMESTEP_OTHER_TMPDIR   a directory on another file system, for half of the runs; empty for none
                           [default: /dev/shm or /var/tmp, if it is on another file system and has 1 GiB free]
   CI                      if set, print plain lines instead of a progress bar
 

@@ -13,8 +13,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use samestep_replay_traits::{Lane, Seed};
+use samestep_replay_traits::{Expectation, Lane, Seed};
 
+use crate::build::debug::OwnCode;
 use crate::build::project::shell_word;
 use crate::cli::args::{MergeArgs, RunArgs, ShowArgs};
 use crate::cli::keep::{keep, keep_dir, read_failed, write_failed};
@@ -30,6 +31,7 @@ use crate::record::{Coverage, FORMAT, LaneRecord, Machine, Part, Record};
 use crate::report::{Gap, Judged, LaneReport, ReportFile, Setting, layout_note};
 use crate::run::machine::capabilities;
 use crate::run::process::{Print, Spawner, WorkerCommand};
+use crate::run::sources::Code;
 use crate::run::{Observer, Plan, drive};
 use crate::stdout::{escape_controls, print, try_print};
 use crate::suite::{Scope, Suite, add_canary};
@@ -83,6 +85,7 @@ pub(crate) fn check(suite: &Suite<'_>, args: &RunArgs) -> Result<CheckOutcome, B
         print_long_lanes(suite, &lanes, args)?;
     }
     let missing_lanes = missing::find(lock_file.lock(), suite, args);
+    let code = OwnCode::new(here, args.worker.is_none());
     let setup = Setup {
         spawner,
         lock_file,
@@ -92,6 +95,7 @@ pub(crate) fn check(suite: &Suite<'_>, args: &RunArgs) -> Result<CheckOutcome, B
         command: command_with(args),
         subject: None,
         inspector: None,
+        code: Some(&code),
     };
     compare(lanes, args, setup)
 }
@@ -110,6 +114,7 @@ pub(crate) struct Setup<'a> {
     pub(crate) command: String,
     pub(crate) subject: Option<String>,
     pub(crate) inspector: Option<&'a dyn Inspector>,
+    pub(crate) code: Option<&'a dyn Code>,
 }
 
 /// Adds to the record the things that `samestep-check` knows besides the transcripts.
@@ -133,11 +138,11 @@ pub(crate) fn compare(
     setup: Setup<'_>,
 ) -> Result<CheckOutcome, Box<dyn Error>> {
     let started = Instant::now();
-    let Setup { spawner, lock_file, missing_entry, missing_lanes, keep, command, subject, inspector } = setup;
+    let Setup { spawner, lock_file, missing_entry, missing_lanes, keep, command, subject, inspector, code } =
+        setup;
     if let Some(iteration) = args.show {
         return show_iteration(&lanes, iteration, args, &spawner, &lock_file);
     }
-    let chosen_count = lanes.len();
     if args.variations.is_empty() {
         add_canary(&mut lanes);
     }
@@ -153,7 +158,7 @@ pub(crate) fn compare(
         lanes: lanes.iter().map(|lane| (*lane, seed_of(args.seed, &lock_file, lane.name()))).collect(),
         job_count: args.jobs.map_or_else(|| 2 * available_jobs(), usize::from),
         variations,
-        stops_canary: subject.is_some(),
+        code,
         simulates_passes: subject.is_some(),
         capabilities: capabilities(),
     };
@@ -168,7 +173,8 @@ pub(crate) fn compare(
         wall_ns: 0,
         coverage: None,
     };
-    let shown_count = if plan.stops_canary { chosen_count } else { plan.lanes.len() };
+    // A canary stops as soon as it is caught.
+    let shown_count = lanes.iter().filter(|lane| lane.expectation() == Expectation::Same).count();
     let mut judge = Judge {
         plan: &plan,
         lock_file: &lock_file,
@@ -400,6 +406,11 @@ impl Observer for Judge<'_> {
     fn handle_mismatch(&mut self, lane: usize) {
         self.progress
             .note(&format!("the runs of {} differ: looking for the cause", self.plan.lanes[lane].0.name()));
+    }
+
+    fn handle_debug_build(&mut self) {
+        self.progress
+            .note("building the lanes with debug information, to find the lines that cause the difference");
     }
 
     fn handle_simulation(&mut self, lane: usize) {

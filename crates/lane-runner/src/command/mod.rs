@@ -116,6 +116,9 @@ impl Lane for CommandLane {
     }
 
     fn run(&self, _: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
+        if samestep_blame::is_experiment() {
+            return Err(LaneError::skipped("the sources of a command are in another process"));
+        }
         let start = env::var_os(WORKSPACE_KEY).ok_or_else(run::outside_worker)?;
         let project = Project::find(Path::new(&start), None)?;
         let listing = self.job.scan(&project)?;

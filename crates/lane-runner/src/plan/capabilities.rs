@@ -21,6 +21,10 @@ pub(crate) struct Capabilities {
     /// A directory on another file system than that of temporary files. It may list directories in another order.
     #[serde(default, serialize_with = "crate::as_text::optional_path")]
     pub(crate) other_file_system: Option<PathBuf>,
+    /// Whether the iterations follow the covering array. In the shard reports of 0.3.0 and earlier, each condition has a
+    /// cycle of its own.
+    #[serde(default)]
+    pub(crate) is_pairwise: bool,
 }
 
 /// A value of `LC_ALL`.
@@ -43,6 +47,7 @@ impl Capabilities {
             locale_stand_ins: None,
             fills_heap: true,
             other_file_system: None,
+            is_pairwise: true,
         }
     }
 

@@ -90,7 +90,7 @@ impl Factor {
                 ("file system of temporary files", "the file system (often its order of directory entries)")
             }
             Self::HeapFill => ("heap fill (MALLOC_PERTURB_)", "the heap fill (uninitialized memory)"),
-            Self::HeapLayout => ("heap blocks before the lane", "the heap layout (the order of addresses)"),
+            Self::HeapLayout => ("heap before the lane", "the heap layout (the order of addresses)"),
             Self::Cpus => ("CPUs", "the number of CPUs"),
             Self::ThreadCounts => ("thread counts (RAYON_NUM_THREADS, ..)", "the thread count of pools"),
             Self::Terminal => {

@@ -1,7 +1,7 @@
 //! The conditions of a run that must not matter, such as the time zone, derived from the number of the run.
 //!
-//! Only the number and the machine decide, so a failed run can be reproduced. Neighbouring numbers differ in every
-//! condition that cycles here, so even two runs are a test.
+//! Only the number and the machine decide, so a failed run can be reproduced. The first two runs differ in every
+//! condition, so even they are a test. A hundred runs combine all pairs of values.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,6 +9,7 @@ use std::time::Duration;
 use samestep_replay_traits::Seed;
 
 use crate::plan::capabilities::{Capabilities, Locale};
+use crate::plan::covering::Column;
 use crate::plan::factor::{Factor, Override};
 use crate::plan::node::{Node, cycle};
 
@@ -26,10 +27,16 @@ pub(crate) struct Variation {
     /// The file system for the run's directory, if not that of temporary files.
     other_file_system: Option<PathBuf>,
     heap_fill: u8,
+    heap: HeapLayout,
     thread_count: u32,
     terminal: Terminal,
     cpus: CpuShare,
     noise: Vec<(String, String)>,
+    /// Number of directories between the run's `cwd` and its current directory.
+    depth: u32,
+    file_age: Duration,
+    file_order: FileOrder,
+    checkout_umask: Option<u32>,
     /// `None` for a native run.
     node: Option<Node>,
 }
@@ -41,6 +48,16 @@ pub(crate) enum FileOrder {
     Descending,
     /// Ascending, but the second half comes first.
     Rotated,
+}
+
+/// The holes that the worker makes in its heap before the lane runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct HeapLayout {
+    pub(crate) seed: u32,
+    /// Whether there are enough holes for a lane that holds megabytes. Making them takes as long as a short lane.
+    pub(crate) has_many_holes: bool,
+    /// Whether all threads allocate from the heap that has the holes.
+    pub(crate) shares_arena: bool,
 }
 
 /// The CPUs that a process uses, of those that it may use.
@@ -63,15 +80,17 @@ struct Terminal {
     has_colors: bool,
 }
 
-impl Terminal {
-    fn draw(iteration: u32) -> Self {
-        let (columns, lines) = cycle(&TERMINAL_SIZES, iteration);
-        Self {
-            columns,
-            lines,
-            name: cycle(&TERMINAL_NAMES, iteration),
-            has_colors: iteration.is_multiple_of(2),
-        }
+impl CpuShare {
+    /// The share for an index of [`Column::Cpus`]. The first run uses all CPUs, and the next ones each use one less. With
+    /// more CPUs than indices, the last index still means one CPU, and those in between take turns among the other counts.
+    fn new(available: usize, index: u32, iteration: u32) -> Self {
+        let skipped = match index as usize % CPU_INDICES {
+            _ if available <= CPU_INDICES => index as usize % available,
+            0 => 0,
+            last if last == CPU_INDICES - 1 => available - 1,
+            _ => 1 + iteration.saturating_sub(1) as usize % (available - 2),
+        };
+        Self { count: available - skipped, first: skipped, available }
     }
 }
 
@@ -84,27 +103,57 @@ impl Variation {
     /// The variation `number`, with some factors from other iterations.
     pub(crate) fn mix(number: u32, overrides: &[Override], capabilities: &Capabilities) -> Self {
         let at = |factor| iteration_of(factor, number, overrides);
+        let index = |factor, column: Column| {
+            if capabilities.is_pairwise { column.index(at(factor)) } else { at(factor) }
+        };
+        let locale_of = |names: &[&'static str], index| capabilities.locale(cycle(names, index));
+        let (columns, lines) = cycle(&TERMINAL_SIZES, index(Factor::Terminal, Column::TerminalSize));
+        let has_many_holes = at(Factor::HeapLayout) % MANY_HOLES_PERIOD == MANY_HOLES_FIRST;
+        let heap_fill = cycle(&HEAP_FILLS, index(Factor::HeapFill, Column::HeapFill));
         let available = capabilities.cpu_count.max(1);
-        let skipped = at(Factor::Cpus) as usize % available;
-        let locale_of = |names: &[&'static str]| capabilities.locale(cycle(names, at(Factor::Locale)));
+        let cpus = if capabilities.is_pairwise {
+            CpuShare::new(available, index(Factor::Cpus, Column::Cpus), at(Factor::Cpus))
+        } else {
+            let skipped = at(Factor::Cpus) as usize % available;
+            CpuShare { count: available - skipped, first: skipped, available }
+        };
         Self {
             number,
             overrides: overrides.to_vec(),
-            time_zone: cycle(&TIME_ZONES, at(Factor::TimeZone)),
-            locale: locale_of(&LOCALES),
-            node_locale: capabilities.locale_stand_ins.is_some().then(|| locale_of(&NODE_LOCALES)),
-            user: cycle(&USERS, at(Factor::User)),
-            umask: cycle(&UMASKS, at(Factor::Umask)),
+            time_zone: cycle(&TIME_ZONES, index(Factor::TimeZone, Column::TimeZone)),
+            locale: locale_of(&LOCALES, index(Factor::Locale, Column::Locale)),
+            node_locale: capabilities
+                .locale_stand_ins
+                .is_some()
+                .then(|| locale_of(&NODE_LOCALES, at(Factor::Locale))),
+            user: cycle(&USERS, index(Factor::User, Column::User)),
+            umask: cycle(&UMASKS, index(Factor::Umask, Column::Umask)),
             other_file_system: capabilities
                 .other_file_system
                 .clone()
-                .filter(|_| at(Factor::FileSystem) % 2 == 1),
-            heap_fill: if capabilities.fills_heap { cycle(&HEAP_FILLS, at(Factor::HeapFill)) } else { 0 },
-            thread_count: cycle(&THREAD_COUNTS, at(Factor::ThreadCounts)),
-            terminal: Terminal::draw(at(Factor::Terminal)),
-            // The first run uses all CPUs, the next one CPU less, and so on in a cycle.
-            cpus: CpuShare { count: available - skipped, first: skipped, available },
-            noise: noise(iteration_of(Factor::Environment, number, overrides)),
+                .filter(|_| index(Factor::FileSystem, Column::FileSystem) % 2 == 1),
+            heap_fill: if capabilities.fills_heap { heap_fill } else { 0 },
+            heap: HeapLayout {
+                seed: at(Factor::HeapLayout),
+                has_many_holes,
+                shares_arena: has_many_holes || index(Factor::HeapLayout, Column::Arena) % 2 == 1,
+            },
+            thread_count: cycle(&THREAD_COUNTS, index(Factor::ThreadCounts, Column::ThreadCount)),
+            terminal: Terminal {
+                columns,
+                lines,
+                name: cycle(&TERMINAL_NAMES, index(Factor::Terminal, Column::TerminalName)),
+                has_colors: index(Factor::Terminal, Column::Colors).is_multiple_of(2),
+            },
+            cpus,
+            noise: noise(at(Factor::Environment)),
+            depth: 1 + index(Factor::CurrentDirectory, Column::Depth) % DEPTH_MAX,
+            file_age: Duration::from_secs(cycle(
+                &FILE_AGES_SECONDS,
+                index(Factor::FileTimes, Column::FileAge),
+            )),
+            file_order: cycle(&FILE_ORDERS, index(Factor::FileOrder, Column::FileOrder)),
+            checkout_umask: cycle(&CHECKOUT_UMASKS, index(Factor::FileModes, Column::FileModes)),
             node: None,
         }
     }
@@ -166,9 +215,8 @@ impl Variation {
         self.other_file_system.as_deref()
     }
 
-    /// The generator for the worker's heap: the number of blocks, their sizes, and which are freed.
-    pub(crate) fn heap_rng(&self) -> Rng {
-        Rng::new(self.iteration(Factor::HeapLayout), "heap")
+    pub(crate) fn heap(&self) -> HeapLayout {
+        self.heap
     }
 
     /// The environment variables to set in addition to the inherited ones.
@@ -201,9 +249,8 @@ impl Variation {
 
     /// The current directory of the run, relative to the run's directory.
     pub(crate) fn current_directory(&self) -> PathBuf {
-        let iteration = self.iteration(Factor::CurrentDirectory);
-        let mut rng = Rng::new(iteration, "folders");
-        let names = (0..=iteration % DEPTH_MAX).map(|_| format!("{:x}", rng.next() >> 32));
+        let mut rng = Rng::new(self.iteration(Factor::CurrentDirectory), "folders");
+        let names = (0..self.depth).map(|_| format!("{:x}", rng.next() >> 32));
         std::iter::once("cwd".to_owned()).chain(names).collect()
     }
 
@@ -219,17 +266,16 @@ impl Variation {
 
     /// The time by which copied files are older than the originals. It is equal for all, so `make` sees their order.
     pub(crate) fn file_age(&self) -> Duration {
-        Duration::from_secs(cycle(&FILE_AGES_SECONDS, self.iteration(Factor::FileTimes)))
+        self.file_age
     }
 
     pub(crate) fn file_order(&self) -> FileOrder {
-        let orders = [FileOrder::Ascending, FileOrder::Descending, FileOrder::Rotated];
-        cycle(&orders, self.iteration(Factor::FileOrder))
+        self.file_order
     }
 
     /// The umask with which the copied files seem to be checked out. `None` keeps the modes of the originals.
     pub(crate) fn checkout_umask(&self) -> Option<u32> {
-        cycle(&CHECKOUT_UMASKS, self.iteration(Factor::FileModes))
+        self.checkout_umask
     }
 
     /// The value of a factor, for reports. Equal texts mean equal conditions.
@@ -247,7 +293,9 @@ impl Variation {
             }
             Factor::HeapFill => self.heap_fill.to_string(),
             Factor::HeapLayout => {
-                format!("{} in layout {}", heap_block_count(&mut self.heap_rng()), self.iteration(factor))
+                let HeapLayout { seed, has_many_holes, shares_arena } = self.heap;
+                let threads = if shares_arena { " for all threads" } else { "" };
+                format!("layout {seed} with {} holes{threads}", if has_many_holes { "many" } else { "few" })
             }
             Factor::Cpus => {
                 let CpuShare { count, first, available } = self.cpus;
@@ -308,11 +356,6 @@ pub(crate) fn differences(left: &Variation, right: &Variation) -> Vec<String> {
         .filter(|((_, left), (_, right))| left != right)
         .map(|((what, left), (_, right))| format!("{what}: {left} / {right}"))
         .collect()
-}
-
-/// Number of blocks that the worker allocates before the lane runs: the first draw of [`Variation::heap_rng`].
-pub(crate) fn heap_block_count(rng: &mut Rng) -> usize {
-    HEAP_BLOCKS_MIN + rng.below(HEAP_BLOCKS_SPAN)
 }
 
 /// A random number generator: SplitMix64 (Steele, Lea and Flood 2014).
@@ -406,12 +449,16 @@ const TERMINAL_NAMES: [&str; 3] = ["xterm-256color", "vt100", "dumb"];
 /// Seconds by which copied files are older than the originals: none, seconds, hours, days and more than a year.
 const FILE_AGES_SECONDS: [u64; 5] = [0, 34_560_007, 3, 7_261, 262_861];
 
+const FILE_ORDERS: [FileOrder; 3] = [FileOrder::Ascending, FileOrder::Descending, FileOrder::Rotated];
 const DEPTH_MAX: u32 = 6;
 const NOISE_COUNT_MAX: usize = 17;
 const NOISE_VALUE_BYTES_MAX: usize = 600;
 const NOISE_LETTERS: &[u8] = b"ABDEGHIJKMNOPQRSTUVWXYZabdghikmz_";
-const HEAP_BLOCKS_MIN: usize = 64;
-const HEAP_BLOCKS_SPAN: usize = 1024;
+/// Number of values in [`Column::Cpus`].
+const CPU_INDICES: usize = 8;
+/// One run in a hundred has many holes in its heap.
+const MANY_HOLES_PERIOD: u32 = 100;
+const MANY_HOLES_FIRST: u32 = 15;
 
 #[cfg(test)]
 mod tests;

@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use samestep_blame::Findings;
+
 use crate::plan::factor::{Factor, Override};
 use crate::plan::variation::Variation;
 use crate::report::{LaneReport, Setting, WRITES};
@@ -24,26 +26,45 @@ fn sentence(cause: &Cause) -> String {
     }
 }
 
+/// The kinds of the sources in one line.
+fn sentence_of_sources(findings: &Findings) -> String {
+    let mut kinds: Vec<String> = Vec::new();
+    for kind in findings.sources().map(|source| source.kind.to_string()) {
+        if !kinds.contains(&kind) {
+            kinds.push(kind);
+        }
+    }
+    format!("differs with {}", kinds.join(", and also with "))
+}
+
+fn write_sources(findings: Option<&Findings>, text: &mut String) {
+    for line in findings.map_or_default(Findings::lines) {
+        writeln!(text, "    {line}").expect(WRITES);
+    }
+}
+
 /// The cause, its evidence, and two commands whose outputs differ. The lines are indented. `None` without a diagnosis.
 pub(crate) fn explain(divergence: &Divergence, lane: &LaneReport, setting: &Setting) -> Option<String> {
-    let native = divergence.diagnosis.as_ref();
     match divergence.simulated() {
-        Some(simulated) => {
-            Some(explain_simulated(simulated, native.map(|native| &native.cause), lane, setting))
-        }
-        None => Some(explain_native(native?, divergence.simulation.as_ref(), lane, setting)),
+        Some(simulated) => Some(explain_simulated(simulated, divergence, lane, setting)),
+        None => Some(explain_native(divergence.diagnosis.as_ref()?, divergence, lane, setting)),
     }
 }
 
 fn explain_simulated(
     diagnosis: &Diagnosis,
-    native: Option<&Cause>,
+    divergence: &Divergence,
     lane: &LaneReport,
     setting: &Setting,
 ) -> String {
     let Diagnosis { base, other, run_count, cause } = diagnosis;
     let factors = cause.factors();
-    let mut text = format!("  cause: {}", sentence(cause));
+    let native = divergence.diagnosis.as_ref().map(|native| &native.cause);
+    let calls = divergence.sources.as_ref().filter(|it| it.sources().any(|source| source.kind.is_call()));
+    // A node draws hash seeds and other random bytes from one stream, and has one date for all clocks.
+    let is_coarse = factors.iter().all(|factor| matches!(factor, Factor::Date | Factor::RandomBytes));
+    let headline = calls.filter(|_| is_coarse).map_or_else(|| sentence(cause), sentence_of_sources);
+    let mut text = format!("  cause: {headline}");
     let native_factors = native.map_or(&[][..], Cause::factors);
     for factor in native_factors.iter().filter(|factor| !factors.contains(factor)) {
         write!(text, ", and also with {}", factor.phrase()).expect(WRITES);
@@ -59,6 +80,7 @@ fn explain_simulated(
         &mut text,
     );
     writeln!(text, "    found and confirmed in {run_count} simulated runs").expect(WRITES);
+    write_sources(calls, &mut text);
     let show = |factors| {
         setting.show(&lane.name, lane.seed, &format!("{base} --simulated"), &Override::all(factors, *other))
     };
@@ -81,7 +103,7 @@ fn write_values(factors: &[Factor], [left, right]: &[Variation; 2], text: &mut S
 
 fn explain_native(
     diagnosis: &Diagnosis,
-    simulation: Option<&Simulation>,
+    divergence: &Divergence,
     lane: &LaneReport,
     setting: &Setting,
 ) -> String {
@@ -90,7 +112,10 @@ fn explain_native(
         setting.show(&lane.name, lane.seed, &iteration.to_string(), &Override::all(factors, *other))
     };
     let sides @ [left, right] = &[base, other].map(|iteration| setting.surroundings(*iteration));
-    let mut text = format!("  cause: {}\n", sentence(cause));
+    let sources = divergence.sources.as_ref();
+    let headline =
+        sources.filter(|_| cause.factors().is_empty()).map_or_else(|| sentence(cause), sentence_of_sources);
+    let mut text = format!("  cause: {headline}\n");
     let commands = match cause {
         Cause::Each { factors } | Cause::Together { factors } => {
             write_values(factors, sides, &mut text);
@@ -98,7 +123,9 @@ fn explain_native(
             [show(*base, &[]), show(*base, factors)]
         }
         Cause::NothingVaried { taken } => {
-            text.push_str("    two further runs with equal conditions and paths differed\n");
+            if sources.is_none() {
+                text.push_str("    two further runs with equal conditions and paths differed\n");
+            }
             let is_other = Factor::native()
                 .all(|factor| taken.contains(&factor) || left.value(factor) == right.value(factor));
             let command = if is_other { show(*other, &[]) } else { show(*base, taken) };
@@ -115,8 +142,9 @@ fn explain_native(
         }
         Cause::Unknown { .. } => [show(*base, &[]), show(*other, &[])],
     };
+    write_sources(sources, &mut text);
     let is_unexplained = matches!(cause, Cause::NothingVaried { .. } | Cause::NotReproduced);
-    match simulation.filter(|_| is_unexplained) {
+    match divergence.simulation.as_ref().filter(|_| is_unexplained && sources.is_none()) {
         Some(Simulation::Agreed { run_count, .. }) => writeln!(
             text,
             "    {run_count} simulated runs agreed: look for elapsed time, process ids, or a race between two system \

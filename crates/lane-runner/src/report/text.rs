@@ -9,7 +9,7 @@ use crate::plan::variation::differences;
 use crate::record::Choice;
 use crate::report::{Judged, LaneReport, Setting, Summary, WRITES, cause};
 use crate::stdout::escape_controls;
-use crate::verdict::compare::Excerpt;
+use crate::verdict::compare::{Excerpt, differing_field};
 use crate::verdict::{Divergence, Finding, Group, LockCheck, MISSING, RunFailure, Verdict};
 
 /// The whole report: each lane, the times and the summary.
@@ -228,7 +228,9 @@ fn write_divergence(divergence: &Divergence, text: &mut String) {
             .expect(WRITES);
         writeln!(text, ", {rest_count} match neither").expect(WRITES);
     }
-    writeln!(text, "  the first line that differs is line {}:", difference.line_number).expect(WRITES);
+    let field = differing_field([&first.text, &second.text], *difference);
+    let field = field.map_or_default(|key| format!(", in the field `{key}`"));
+    writeln!(text, "  the first line that differs is line {}{field}:", difference.line_number).expect(WRITES);
     for group in [first, second] {
         let excerpt = Excerpt::new(&group.text, *difference);
         write!(text, "  {kind}iteration {}\n{excerpt}", group.variation).expect(WRITES);

@@ -14,6 +14,17 @@ pub(crate) struct Directories {
     pub(crate) temporary: PathBuf,
 }
 
+impl Directories {
+    /// The directories of a run in `root`.
+    pub(crate) fn new(root: &Path, variation: &Variation) -> Self {
+        Self {
+            current: root.join(variation.current_directory()),
+            home: root.join(variation.home_name()),
+            temporary: root.join(variation.temporary_name()).join("tmp"),
+        }
+    }
+}
+
 /// Sets the variables of a run. Inherited variables that name the same things follow them, or are removed. Otherwise a
 /// program that prefers `XDG_CONFIG_HOME` to `HOME` would see no variation.
 pub(crate) fn apply(

@@ -20,6 +20,7 @@ pub(crate) fn capabilities() -> Capabilities {
         locale_stand_ins: locales::source().map(|_| missing),
         fills_heap: cfg!(any(target_env = "gnu", target_os = "macos")),
         other_file_system: other_file_system(),
+        is_pairwise: true,
     }
 }
 

@@ -11,6 +11,7 @@ pub(crate) mod machine;
 pub(crate) mod process;
 pub(crate) mod reaper;
 pub(crate) mod simulator;
+pub(crate) mod sources;
 pub(crate) mod worker;
 
 use std::io;
@@ -25,6 +26,7 @@ use crate::plan::schedule::{LaneState, Schedule, Step};
 use crate::plan::variation::Variation;
 use crate::run::process::Spawner;
 use crate::run::simulator::Simulator;
+use crate::run::sources::{Code, Search};
 use crate::verdict::simulation::Simulation;
 use crate::verdict::{Outcome, Tally};
 
@@ -36,8 +38,8 @@ pub(crate) struct Plan<'a> {
     pub(crate) variations: Vec<u32>,
     /// Number of workers in parallel.
     pub(crate) job_count: usize,
-    /// Whether a canary stops as soon as it is caught. Beside a single command, its runs would double the overhead.
-    pub(crate) stops_canary: bool,
+    /// The source code of the lanes. A command has none.
+    pub(crate) code: Option<&'a dyn Code>,
     /// Whether lanes get simulated runs although their native runs agree.
     pub(crate) simulates_passes: bool,
     /// The things that this machine can vary.
@@ -50,6 +52,8 @@ pub(crate) trait Observer: Send {
     fn handle_progress(&mut self, ended_count: usize, total_count: usize);
     /// The runs of a lane differ, and further runs now look for the cause.
     fn handle_mismatch(&mut self, lane: usize);
+    /// The lanes are built again, to find the lines that cause a mismatch.
+    fn handle_debug_build(&mut self);
     /// Whether the runs of a lane agree on another transcript than the locked one. The date could be the cause.
     fn differs_from_lock(&self, lane: usize, tally: &Tally) -> bool;
     /// The simulated runs of a lane begin.
@@ -63,8 +67,7 @@ pub(crate) trait Observer: Send {
 pub(crate) fn drive(plan: &Plan<'_>, spawner: &Spawner, observer: &mut dyn Observer) -> io::Result<()> {
     let tallies = plan.lanes.iter().map(|(lane, _)| Some(Tally::new(lane.expectation()))).collect();
     let schedule = Schedule::new(plan.lanes.len(), plan.variations.clone());
-    let shared =
-        Mutex::new(Shared { schedule, tallies, stops_canary: plan.stops_canary, observer, error: None });
+    let shared = Mutex::new(Shared { schedule, tallies, observer, error: None });
     let started = Instant::now();
     thread::scope(|scope| {
         for _ in 0..plan.job_count {
@@ -86,7 +89,6 @@ struct Shared<'a> {
     schedule: Schedule,
     /// `None` after the lane has finished.
     tallies: Vec<Option<Tally>>,
-    stops_canary: bool,
     observer: &'a mut dyn Observer,
     /// The first error of the check itself. It stops all threads.
     error: Option<io::Error>,
@@ -134,6 +136,12 @@ fn run(
             (lane.name(), seed),
             iterations,
         ));
+        let announce_build = || lock(shared).observer.handle_debug_build();
+        let search =
+            |code| Search { code, capabilities: &plan.capabilities, lane: lane.name(), seed, iterations };
+        if let Some(findings) = plan.code.and_then(|code| search(code).run(spawner, &announce_build)) {
+            tally.handle_sources(findings);
+        }
     }
     let is_wanted = if plan.simulates_passes {
         tally.agreed_text().is_some()
@@ -185,7 +193,7 @@ impl Shared<'_> {
         let tally =
             self.tallies[lane].as_mut().expect("a lane must not finish while it has a run in progress");
         tally.handle_run(number, outcome, busy);
-        let is_settled = tally.is_settled() || self.stops_canary && tally.is_caught();
+        let is_settled = tally.is_settled() || tally.is_caught();
         let state = self.schedule.handle_end(lane, is_settled, now);
         self.observer.handle_progress(self.schedule.ended_count(), self.schedule.total_count());
         self.tallies[lane].take_if(|_| state == LaneState::Finished)

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
 use rustix::process::{Pid, Signal, kill_process_group};
+use samestep_blame::Experiment;
 use samestep_replay_traits::Seed;
 
 use crate::files::lock_file::workspace_root;
@@ -46,6 +47,7 @@ pub(crate) struct Spawner {
     reaper: Arc<Reaper>,
     simulator: Simulator,
     stand_ins: StandIns,
+    experiment: Option<Experiment>,
 }
 
 /// A command that starts workers of another program.
@@ -118,6 +120,7 @@ impl Spawner {
             reaper,
             simulator,
             stand_ins: StandIns::default(),
+            experiment: None,
         })
     }
 
@@ -127,6 +130,16 @@ impl Spawner {
         self.name = OsString::from(&worker.program);
         self.first_args.clone_from(&worker.args);
         self
+    }
+
+    /// Workers run another build of this program, and have this many times as long.
+    pub(crate) fn with_build(self, program: &Path, slowdown: u32) -> Self {
+        let timeout = self.timeout.saturating_mul(slowdown);
+        Self { program: program.to_owned(), name: program.into(), timeout, ..self }
+    }
+
+    pub(crate) fn with_experiment(self, experiment: &Experiment) -> Self {
+        Self { experiment: Some(experiment.clone()), ..self }
     }
 
     pub(crate) fn with_simulator(self, simulator: Simulator) -> Self {
@@ -192,11 +205,7 @@ impl Spawner {
         results: &Path,
     ) -> io::Result<Child> {
         let mut command = self.command(variation, root)?;
-        let directories = Directories {
-            current: root.join(variation.current_directory()),
-            home: root.join(variation.home_name()),
-            temporary: results.join("tmp"),
-        };
+        let directories = Directories::new(root, variation);
         fs::create_dir_all(&directories.current)?;
         for directory in [&directories.home, results, &directories.temporary, &results.join(SCRATCH_DIR)] {
             fs::create_dir(directory)?;
@@ -240,6 +249,9 @@ impl Spawner {
     fn command(&self, variation: &Variation, root: &Path) -> io::Result<Command> {
         let mut command = Command::new(&self.program);
         command.arg0(&self.name);
+        if let Some(experiment) = &self.experiment {
+            experiment.prepare(&mut command);
+        }
         let Some(node) = variation.node() else { return Ok(command) };
         let request = NodeRequest::new(node, root)?;
         match &self.simulator {

@@ -3,17 +3,17 @@
 //! It communicates with the parent through files in the run's directory, so the lane may print anything.
 
 use std::fs;
-use std::hint::black_box;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use rustix::fs::{Mode, RawMode};
+use samestep_blame::Holes;
 use samestep_replay_traits::{Lane, LaneContext, LaneError, Seed, Transcript};
 
 use crate::plan::capabilities::Capabilities;
 use crate::plan::factor::Override;
-use crate::plan::variation::{CpuShare, Rng, Variation, heap_block_count};
+use crate::plan::variation::{CpuShare, HeapLayout, Variation};
 
 /// The worker reads this from standard input before it runs the lane. The lane finds an empty input.
 pub(crate) const BEGIN: &[u8] = b"begin\n";
@@ -75,8 +75,8 @@ pub(crate) fn run(
     let directory = dir.parent().unwrap_or(dir).to_owned();
     let assignment =
         ASSIGNMENT.get_or_init(|| Assignment { variation, directory, output_path: dir.join(OUTPUT_FILE) });
-    shuffle_heap(&mut assignment.variation.heap_rng());
-    let result = lane.run(&context, &mut transcript);
+    shuffle_heap(assignment.variation.heap());
+    let result = samestep_blame::observe(|| lane.run(&context, &mut transcript));
     fs::write(dir.join(TRANSCRIPT_FILE), transcript.text())?;
     let verdict = match result {
         Ok(()) => RunVerdict::Done,
@@ -132,25 +132,15 @@ impl RunVerdict {
     }
 }
 
-/// Allocates random blocks, frees half of them in random order, and leaks the rest.
-///
-/// Leaked blocks alone would shift all later blocks by one distance, like the kernel's address layout, and keep their
-/// order. Holes of common sizes, freed in random order, shuffle the lane's blocks.
-fn shuffle_heap(rng: &mut Rng) {
-    let count = heap_block_count(rng);
-    let mut blocks: Vec<Box<[u8]>> = (0..count)
-        .map(|_| {
-            // Small blocks are the most common, and a heap keeps a list of free blocks for each small size.
-            let steps = 1 + rng.below(HEAP_BLOCK_STEPS);
-            vec![(rng.next() & 0xff) as u8 | 1; steps * HEAP_BLOCK_STEP_BYTES].into_boxed_slice()
-        })
-        .collect();
-    for _ in 0..count / 2 {
-        drop(blocks.swap_remove(rng.below(blocks.len())));
+/// Makes holes in the heap, which change the order of the lane's blocks. The kernel's address layout only shifts all
+/// blocks by one distance.
+fn shuffle_heap(HeapLayout { seed, has_many_holes, shares_arena }: HeapLayout) {
+    if shares_arena {
+        samestep_blame::share_arena();
     }
-    for block in blocks {
-        black_box(Box::leak(block));
-    }
+    let make = if has_many_holes { Holes::many } else { Holes::few };
+    // The process ends after the lane, so freeing the other blocks would only cost time.
+    std::mem::forget(make(seed.into()));
 }
 
 /// Number of CPUs that this process may use.
@@ -200,14 +190,9 @@ fn die_with_parent() -> io::Result<()> {
     Ok(())
 }
 
-const HEAP_BLOCK_STEP_BYTES: usize = 16;
-const HEAP_BLOCK_STEPS: usize = 32;
-
 #[cfg(test)]
 mod tests {
-    use super::{RunVerdict, shuffle_heap};
-    use crate::plan::capabilities::Capabilities;
-    use crate::plan::variation::Variation;
+    use super::RunVerdict;
 
     #[test]
     fn verdicts_read_back() {
@@ -219,13 +204,6 @@ mod tests {
         }
         for text in ["", "done", "don", "done\nmore", "other\n"] {
             assert_eq!(RunVerdict::parse(text), None, "{text:?}");
-        }
-    }
-
-    #[test]
-    fn every_heap_can_be_shuffled() {
-        for number in 0..100 {
-            shuffle_heap(&mut Variation::draw(number, &Capabilities::new(1)).heap_rng());
         }
     }
 }

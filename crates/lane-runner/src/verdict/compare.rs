@@ -66,43 +66,71 @@ struct Clipped<'a> {
 
 impl fmt::Display for Clipped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Range { start, end } = self.window();
-        if start > 0 {
-            write!(f, "[{start} bytes] ..")?;
-        }
-        for character in self.line[start..end].chars() {
-            if character.is_control() {
-                write!(f, "{}", character.escape_debug())?;
-            } else {
-                f.write_char(character)?;
+        let mut written = 0;
+        for Range { start, end } in visible_ranges(self.line, self.column_bytes, LINE_BYTES_MAX) {
+            if start > written {
+                write!(f, ".. [{} bytes] ..", start - written)?;
             }
+            for character in self.line[start..end].chars() {
+                if character.is_control() {
+                    write!(f, "{}", character.escape_debug())?;
+                } else {
+                    f.write_char(character)?;
+                }
+            }
+            written = end;
         }
-        if end < self.line.len() {
-            write!(f, ".. [{} bytes]", self.line.len() - end)?;
+        if written < self.line.len() {
+            write!(f, ".. [{} bytes]", self.line.len() - written)?;
         }
         Ok(())
     }
 }
 
-impl Clipped<'_> {
-    fn window(&self) -> Range<usize> {
-        if self.line.len() <= LINE_BYTES_MAX {
-            return 0..self.line.len();
+/// The parts of `line` to show, in order: its beginning, which names the event, the key of the field at `column_bytes`, and
+/// `window_bytes` around that column.
+pub(crate) fn visible_ranges(line: &str, column_bytes: usize, window_bytes: usize) -> Vec<Range<usize>> {
+    let start = if line.len() <= window_bytes { 0 } else { column_bytes.saturating_sub(window_bytes / 2) };
+    let key = key_at(line, column_bytes).map(|key| key.start - 1..key.end + 1);
+    let mut wanted: Vec<_> = [0..HEAD_BYTES, start..start + window_bytes].into_iter().chain(key).collect();
+    wanted.sort_by_key(|range| range.start);
+    let mut ranges: Vec<Range<usize>> = Vec::new();
+    for Range { start, end } in wanted {
+        let range = line.floor_char_boundary(start)..line.floor_char_boundary(end);
+        match ranges.last_mut() {
+            Some(last) if range.start <= last.end + GAP_BYTES_MIN => last.end = last.end.max(range.end),
+            _ => ranges.push(range),
         }
-        let start = self.column_bytes.saturating_sub(LINE_BYTES_MAX / 2);
-        let start = self.line.floor_char_boundary(start);
-        start..self.line.floor_char_boundary(start + LINE_BYTES_MAX)
     }
+    ranges
+}
+
+/// The field of an event in which two long lines first differ. It is `None` if both lines are shown whole.
+pub(crate) fn differing_field(texts: [&str; 2], difference: Difference) -> Option<&str> {
+    let lines = texts.map(|text| text.split('\n').nth(difference.line_number - 1).unwrap_or_default());
+    let [left, right] = lines.map(|line| key_at(line, difference.column_bytes).map(|key| &line[key]));
+    left.filter(|_| left == right && lines.iter().any(|line| line.len() > LINE_BYTES_MAX))
+}
+
+/// The key of the field that has a value at `column_bytes`, in a line of the form `name|key=value|key=value`.
+fn key_at(line: &str, column_bytes: usize) -> Option<Range<usize>> {
+    let before = &line[..line.floor_char_boundary(column_bytes)];
+    let start = before.rfind('|')? + 1;
+    let length = before[start..].find('=').filter(|length| *length <= HEAD_BYTES)?;
+    Some(start..start + length)
 }
 
 const CONTEXT_LINES: usize = 3;
 const LINE_BYTES_MAX: usize = 160;
+const HEAD_BYTES: usize = 60;
+/// A shorter gap is shown, because its mark would be longer.
+const GAP_BYTES_MIN: usize = 16;
 
 #[cfg(test)]
 mod tests {
     use expect_test::{Expect, expect};
 
-    use super::{Excerpt, first_difference};
+    use super::{Excerpt, differing_field, first_difference};
 
     #[track_caller]
     fn check(left: &str, right: &str, expected: &Expect) {
@@ -197,8 +225,30 @@ mod tests {
         for (text, digit) in [(&left, "1y"), (&right, "\u{e9}y")] {
             let shown = Excerpt::new(text, difference).to_string();
             assert!(shown.contains(digit), "{shown}");
-            assert!(shown.len() < 300, "{shown}");
+            assert!(shown.len() < 320, "{shown}");
         }
+    }
+
+    #[test]
+    fn a_long_line_keeps_its_event_and_the_key_of_the_field() {
+        let long = |byte: &str| {
+            format!(
+                "explain|step=17|query={}|plan={}{byte}|end=1
+",
+                "q".repeat(500),
+                "p".repeat(900)
+            )
+        };
+        let (left, right) = (long("1"), long("2"));
+        let difference = first_difference(&left, &right).expect("they differ");
+        let expected = format!(
+            "    >     1 | explain|step=17|query={}.. [462 bytes] ..|plan=.. [820 bytes] ..{}1|end=1
+",
+            "q".repeat(38),
+            "p".repeat(80)
+        );
+        assert_eq!(Excerpt::new(&left, difference).to_string(), expected);
+        assert_eq!(differing_field([&left, &right], difference), Some("plan"));
     }
 
     /// Two characters may share their first bytes. Lines are still cut between characters.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use samestep_blame::Findings;
 use samestep_replay_traits::{Digest, Expectation, Seed};
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +47,9 @@ pub(crate) struct Tally {
     /// The cause of a mismatch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     diagnosis: Option<Diagnosis>,
+    /// The calls that cause a mismatch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sources: Option<Findings>,
     /// Lines about the binary file in which the runs differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     inspection: Option<String>,
@@ -111,6 +115,7 @@ impl Tally {
             runs: Vec::new(),
             texts: Vec::new(),
             diagnosis: None,
+            sources: None,
             inspection: None,
             simulation: None,
         }
@@ -147,6 +152,15 @@ impl Tally {
         self.diagnosis = Some(diagnosis);
     }
 
+    /// Records the sources of the mismatch. Call it after [`Self::handle_diagnosis`].
+    pub(crate) fn handle_sources(&mut self, mut findings: Findings) {
+        // Uninitialized memory, for example, depends on addresses too. The blamed factor is the better hint.
+        if self.diagnosis.as_ref().is_some_and(|diagnosis| !diagnosis.cause.factors().is_empty()) {
+            findings.causes.retain(|cause| cause.iter().any(|source| source.kind.is_call()));
+        }
+        self.sources = Some(findings).filter(|findings| !findings.causes.is_empty());
+    }
+
     /// The transcript of all runs, if they agree and the lane must be deterministic.
     pub(crate) fn agreed_text(&self) -> Option<&str> {
         let verdict = self.judge(Seed::new(0), Locked::Blessing, Skips::Allowed);
@@ -177,6 +191,7 @@ impl Tally {
             self.inspection = other.inspection;
         }
         self.diagnosis = self.diagnosis.take().or(other.diagnosis);
+        self.sources = self.sources.take().or(other.sources);
         self.simulation =
             self.simulation.take().into_iter().chain(other.simulation).reduce(Simulation::merge);
         for written in other.texts {
@@ -392,6 +407,7 @@ impl Tally {
             difference,
             rest_count,
             diagnosis: self.diagnosis.clone(),
+            sources: self.sources.clone(),
             simulation: self.simulation.clone().filter(is_shown),
             inspection: self.inspection.clone(),
         }
@@ -502,6 +518,8 @@ pub(crate) struct Divergence {
     pub(crate) rest_count: u32,
     /// `None` if no experiments were made, as for runs on different machines.
     pub(crate) diagnosis: Option<Diagnosis>,
+    /// `None` if no source was confirmed.
+    pub(crate) sources: Option<Findings>,
     /// Lines about the binary file in which the runs differ.
     pub(crate) inspection: Option<String>,
     /// If the simulated runs differ, `first` and `second` are those runs. `diagnosis` is always about native runs.

@@ -1,9 +1,8 @@
-//! Each behaviour of the program `samestep-check`. `it::subjects` has a sample that runs by default.
+//! Each behaviour of the program `samestep-check`.
 
 #[path = "../it/command.rs"]
 #[allow(dead_code, reason = "`it` uses the rest")]
 mod command;
-#[path = "../it/project.rs"]
 mod project;
 
 mod binaries;
@@ -14,4 +13,5 @@ mod originals;
 mod products;
 #[cfg(target_os = "linux")]
 mod simulated;
+mod subjects;
 mod written;

@@ -135,17 +135,17 @@ fn lanes_get_the_diagnosis_from_the_program_in_path() {
     let workspace = Workspace::new();
     let path = path_with_simulator();
     let run = |line: &str| workspace.run_with(line, &[("PATH", &path)]);
-    for (lane, cause) in [("hash-order", "random bytes"), ("wall-clock", "the date")] {
+    for (lane, cause) in [("hash-order", "the seed of a hash map"), ("wall-clock", "a clock")] {
         let ran = run(&format!("--lane planted/{lane} --iterations 2"));
-        ran.check(1, &[&format!("cause: differs with {cause}\n")]);
+        ran.check(
+            1,
+            &[&format!("cause: differs with {cause}\n"), "these commands reproduce both outputs exactly"],
+        );
         for line in ran.stdout.lines().filter_map(|line| line.strip_prefix("    lanes ")) {
             let shown = run(line).stdout;
             ran.check(1, &[&format!("    >     2 | {}\n", shown.lines().nth(1).unwrap())]);
         }
     }
-    workspace
-        .run("--lane planted/hash-order --iterations 2")
-        .check(1, &["simulated runs can tell these apart, but `samestep-check` is not in PATH, and neither is `samestep`\n"]);
     let passed = run("--lane control/holds --iterations 2 --bless");
     assert!(passed.code == Some(0) && !passed.stderr.contains("simulated"), "{passed}");
 }

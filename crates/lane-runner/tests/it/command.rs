@@ -52,6 +52,8 @@ impl Workspace {
             .args(words)
             .env_remove("SAMESTEP_REQUIRE")
             .env_remove("CARGO_TARGET_DIR")
+            // With this variable, a failed lane would find our workspace, and build it with debug information.
+            .env_remove("CARGO_MANIFEST_DIR")
             .env("PATH", path_without_simulator())
             .env("SAMESTEP_COMMAND", "lanes")
             .envs(environment.iter().copied())

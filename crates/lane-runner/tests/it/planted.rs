@@ -58,12 +58,26 @@ fn check_kept(workspace: &Workspace, lane: &str, marked: &[&str]) {
 
 #[test]
 fn hash_map_order_is_caught() {
-    check_caught("planted/hash-order", "keys|are=", "nothing varied");
+    let cause = if FINDS_SOURCES { "the seed of a hash map\n    source: " } else { "nothing varied" };
+    check_caught("planted/hash-order", "keys|are=", cause);
 }
 
 #[test]
 fn address_order_is_caught() {
     check_caught("planted/address-order", "nodes|numbers=", "the heap layout (the order of addresses)\n");
+}
+
+#[test]
+#[cfg(target_env = "gnu")]
+fn address_order_on_another_thread_is_caught() {
+    check_caught("planted/address-order-in-thread", "nodes|numbers=", "the heap layout");
+}
+
+/// Iteration 15 is the first one with enough holes.
+#[test]
+#[cfg(target_env = "gnu")]
+fn address_order_after_many_blocks_is_caught() {
+    check_caught_in(16, "planted/address-order-late", "nodes|numbers=", "the heap layout");
 }
 
 #[test]
@@ -102,11 +116,17 @@ fn thread_count_is_caught() {
 /// The last run of a lane starts at least a second after the first, so the seconds differ.
 #[test]
 fn wall_time_in_seconds_is_caught() {
+    let cause =
+        if FINDS_SOURCES { "cause: differs with a clock\n" } else { "cause: differs with nothing varied" };
     let ran = Workspace::new().run("--lane planted/wall-clock --iterations 2");
-    ran.check(
-        1,
-        &["two runs wrote different transcripts", "stamp|seconds=", "cause: differs with nothing varied"],
-    );
+    ran.check(1, &["two runs wrote different transcripts", "stamp|seconds=", cause]);
+}
+
+#[test]
+#[cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
+fn a_read_that_only_the_second_iteration_makes_is_named() {
+    let sources = ["COLUMNS", "TERM"].map(|name| format!("source: the environment variable {name}, "));
+    Workspace::new().run("--lane planted/two-variables --iterations 2").check(1, &[&sources[0], &sources[1]]);
 }
 
 #[test]
@@ -135,3 +155,5 @@ fn memory_bugs_pass_without_a_sanitizer() {
     let passed = ["race", "use-after-free"].map(|lane| format!("passed   planted/{lane}  {iterations} runs"));
     workspace.run(&format!("{line} --iterations {iterations}")).check(0, &[&passed[0], &passed[1]]);
 }
+
+const FINDS_SOURCES: bool = cfg!(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"));

@@ -47,19 +47,16 @@ fn a_report_that_cannot_be_written_is_an_error() {
     assert!(ran.stderr.contains("error: cannot write the report file/r.html: "), "{ran}");
 }
 
-/// Removes everything that differs between a whole run and four shards: times, machines, and the draws of a canary.
+/// Removes everything that differs between a whole run and four shards: times, machines, and the runs of a canary that
+/// stops when it is caught.
 fn normalize(value: &mut Value) {
     value.as_object_mut().unwrap().remove("parts").unwrap();
     for lane in value["lanes"].as_array_mut().unwrap() {
-        let is_canary = lane["expectation"] == "differ";
         for run in lane["runs"].as_array_mut().unwrap() {
             run.as_object_mut().unwrap().remove("time_ns").unwrap();
-            if is_canary {
-                run.as_object_mut().unwrap().remove("digest");
-            }
         }
-        if is_canary {
-            lane.as_object_mut().unwrap().remove("transcripts");
+        if lane["name"] == "canary/hash-order" {
+            lane.as_object_mut().unwrap().retain(|key, _| key != "transcripts" && key != "runs");
         }
     }
 }
@@ -78,7 +75,7 @@ fn four_shards_merged_are_one_whole_run() {
     assert_eq!((merged.code, whole.code), (Some(1), Some(1)), "{merged}");
     merged.check(
         1,
-        &["passed   control/holds  10 runs", "FAILED   planted/local-time", "canary/hash-order  10 runs"],
+        &["passed   control/holds  10 runs", "FAILED   planted/local-time", "caught   canary/hash-order"],
     );
 
     let [mut left, mut right] = ["whole.json", "merged.json"].map(|name| json(&workspace.path().join(name)));

@@ -18,6 +18,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::thread;
 use std::time::Duration;
 
+use samestep_blame::Experiment;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
@@ -120,6 +121,24 @@ impl FreshProcess {
 
     /// Makes the run in a fresh process.
     pub(crate) fn run(&self, request: &Request, keep: Keep) -> Result<RunRecording, FreshProcessError> {
+        self.run_with(request, keep, &|_| {})
+    }
+
+    /// Makes the run in a fresh process whose sources of nondeterminism are fixed or varied.
+    pub(crate) fn run_experiment(
+        &self,
+        request: &Request,
+        experiment: &Experiment,
+    ) -> Result<RunRecording, FreshProcessError> {
+        self.run_with(request, Keep::Hash, &|command| experiment.prepare(command))
+    }
+
+    fn run_with(
+        &self,
+        request: &Request,
+        keep: Keep,
+        prepare: &dyn Fn(&mut Command),
+    ) -> Result<RunRecording, FreshProcessError> {
         let run = Replay { seed: request.seed, config: request.config, tape: request.tape.clone() };
         let file = NamedTempFile::with_prefix("samestep-sim-").map_err(FreshProcessError::Start)?;
         let asked = ChildRequest {
@@ -131,7 +150,9 @@ impl FreshProcess {
         };
         let asked = serde_json::to_string(&asked).map_err(|error| FreshProcessError::Start(error.into()))?;
         let _alone = self.files.write().unwrap_or_else(PoisonError::into_inner);
-        let child = Command::new(std::env::current_exe().map_err(FreshProcessError::Start)?)
+        let mut command = Command::new(std::env::current_exe().map_err(FreshProcessError::Start)?);
+        prepare(&mut command);
+        let child = command
             .args(self.arguments())
             .env(VARIABLE, asked)
             .stdin(Stdio::null())
@@ -152,7 +173,7 @@ impl ChildRequest {
         let Self { run, keeps_tape, keep, file, .. } = self;
         let replay: Replay = run.parse().unwrap_or_else(|error| panic!("{run:?}: {error}"));
         let request = Request { keeps_tape: *keeps_tape, keep: keep.clone(), ..replay.request() };
-        let recording = scenario.run(&request).recording();
+        let recording = samestep_blame::observe(|| scenario.run(&request)).recording();
         let text = serde_json::to_vec(&recording)
             .unwrap_or_else(|error| panic!("the result of a run must convert to JSON: {error}"));
         fs::write(file, text).unwrap_or_else(|error| panic!("{}: {error}", file.display()));

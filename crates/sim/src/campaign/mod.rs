@@ -38,10 +38,26 @@ use crate::failure::note::Note;
 use crate::failure::rank::Rank;
 use crate::failure::record::Label;
 use crate::kernel::fault_log::FaultFamily;
+use crate::run::request::Scenario;
 use crate::scenario::kind::TestKind;
 use crate::scenario::supervisor::evidence::Evidence;
 
-pub(crate) use search::{Prelude, run, run_after};
+pub(crate) use search::{Prelude, run_after};
+
+/// Runs the campaign. If two runs of a seed differ, it then looks for the calls that cause that.
+///
+/// # Panics
+///
+/// If the regression file exists, and any line of it cannot be read.
+pub(crate) fn run(plan: &CampaignPlan, scenario: &dyn Scenario) -> CampaignReport {
+    let mut report = run_after(plan, scenario, None);
+    let Some(process) = &plan.process else { return report };
+    for run in report.failed.iter_mut().filter(|run| run.is_first) {
+        let failures = run.shrunk.as_mut().map_or(&mut run.failures, |shrunk| &mut shrunk.failures);
+        determinism::sources::explain(&mut failures[0], &run.replay.request(), process);
+    }
+    report
+}
 
 /// The condition that ends a campaign of runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -31,6 +31,8 @@ mod seeds;
 mod sequences;
 mod setters;
 mod settings;
+#[cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64", not(feature = "intercept")))]
+mod sources;
 mod storage_contract;
 mod supervision;
 mod timeline;

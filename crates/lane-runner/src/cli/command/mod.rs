@@ -143,6 +143,7 @@ fn check_subject(mut subject: Subject, mut runs: Runs) -> Result<CheckOutcome, B
         command,
         subject: Some(typed),
         inspector: Some(&inspector),
+        code: None,
     };
     let outcome = check::compare(vec![&lane], &args, setup)?;
 

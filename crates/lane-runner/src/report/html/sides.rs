@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use crate::report::WRITES;
 use crate::report::html::Escaped;
 use crate::verdict::Divergence;
+use crate::verdict::compare::visible_ranges;
 
 /// Writes both transcripts as one table, so that they scroll together. Omits lines far from the difference, and shows
 /// their number.
@@ -66,18 +67,20 @@ fn write_line(line: Option<&str>, column: Option<usize>, page: &mut String) {
         page.push_str("<td class=\"none\">(the transcript ends here)</td>");
         return;
     };
-    let cut = |at: usize| (0..=at.min(line.len())).rev().find(|at| line.is_char_boundary(*at)).unwrap_or(0);
-    let column = column.map(cut);
-    let start = cut(column.unwrap_or(0).saturating_sub(LINE_BYTES_MAX / 2));
-    let end = cut(start + LINE_BYTES_MAX);
     let note = |count: usize| if count > 0 { format!("[{count} bytes]") } else { String::new() };
-    let equal_end = column.unwrap_or(end);
-    let (equal, different) = (Escaped(&line[start..equal_end]), Escaped(&line[equal_end..end]));
-    write!(page, "<td>{}{equal}", note(start)).expect(WRITES);
-    if column.is_some() {
-        write!(page, "<mark>{different}</mark>").expect(WRITES);
+    let column = column.map(|column| line.floor_char_boundary(column));
+    let mut written = 0;
+    page.push_str("<td>");
+    for range in visible_ranges(line, column.unwrap_or(0), LINE_BYTES_MAX) {
+        let marked = column.filter(|column| (range.start..=range.end).contains(column));
+        let equal = Escaped(&line[range.start..marked.unwrap_or(range.end)]);
+        write!(page, "{}{equal}", note(range.start - written)).expect(WRITES);
+        if let Some(start) = marked {
+            write!(page, "<mark>{}</mark>", Escaped(&line[start..range.end])).expect(WRITES);
+        }
+        written = range.end;
     }
-    write!(page, "{}</td>", note(line.len() - end)).expect(WRITES);
+    write!(page, "{}</td>", note(line.len() - written)).expect(WRITES);
 }
 
 /// The kept files are complete. A page with a million rows would be too slow to open.

@@ -101,7 +101,7 @@ fn divergence_is_rendered() {
                 user: ann / root
                 umask: 022 / 002
                 heap fill (MALLOC_PERTURB_): 0 / 85
-                heap blocks before the lane: 254 in layout 0 / 868 in layout 2
+                heap before the lane: layout 0 with few holes / layout 2 with few holes
                 thread counts (RAYON_NUM_THREADS, ..): 4 / 3
                 terminal (COLUMNS, LINES, TERM, NO_COLOR): 80x24 xterm-256color / 200x60 dumb
                 extra environment: 0 variables, 0 bytes / 2 variables, 899 bytes
@@ -199,7 +199,7 @@ fn skipped_lane_is_rendered() {
                 user: ann / build-user
                 umask: 022 / 077
                 heap fill (MALLOC_PERTURB_): 0 / 255
-                heap blocks before the lane: 254 in layout 0 / 121 in layout 1
+                heap before the lane: layout 0 with few holes / layout 1 with few holes for all threads
                 CPUs: 2 of 2, from number 0 / 1 of 2, from number 1
                 thread counts (RAYON_NUM_THREADS, ..): 4 / 1
                 terminal (COLUMNS, LINES, TERM, NO_COLOR): 80x24 xterm-256color / 47x11 vt100 with NO_COLOR

@@ -5,11 +5,13 @@
 //! other addresses. If the program depends on one of these, the runs differ as soon as any recorded event changes: a
 //! message, a timer, a random draw, a task, a disk operation, a note, a check, or their order.
 mod recording;
+pub(crate) mod sources;
 
 use std::convert::Infallible;
 use std::thread;
 
-use crate::campaign::determinism::heap_shape::Shuffled;
+use samestep_blame::Holes;
+
 use crate::failure::Divergence;
 use crate::kernel::trace::Keep;
 use crate::run::fresh_thread::mark_thread_fresh;
@@ -114,7 +116,7 @@ impl<E> Comparison<'_, E> {
 fn on_perturbed_thread(seed: u64, attempt: u64, run: impl FnOnce() -> RunRecording + Send) -> RunRecording {
     thread::scope(|scope| {
         let run = scope.spawn(move || {
-            let _holes = Shuffled::new(seed ^ attempt);
+            let _holes = Holes::few(seed ^ attempt);
             mark_thread_fresh();
             run()
         });
@@ -128,6 +130,5 @@ const ATTEMPTS: u64 = 5;
 const EVENTS_KEPT_MAX: u64 = 50_000;
 const EVENTS_BEFORE: u64 = 8;
 
-pub(crate) mod heap_shape;
 #[cfg(test)]
 mod tests;

@@ -70,6 +70,12 @@ impl RunRecording {
             && self.tables == other.tables
     }
 
+    /// The data that [`Self::is_same`] compares, as lines.
+    pub(super) fn to_text(&self) -> String {
+        let Self { hash, events, polls, ended_at, failures, tape, tables, .. } = self;
+        format!("{hash:016x} {events} {polls} {ended_at:?} {failures:?} {tape}\n{}", tables.join("\n"))
+    }
+
     /// Number of events that both runs kept and have in common, from the start.
     fn common_events(&self, other: &Self) -> usize {
         self.trace.iter().zip(&other.trace).take_while(|(one, another)| one == another).count()

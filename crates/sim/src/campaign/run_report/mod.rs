@@ -7,6 +7,7 @@ mod tests;
 use std::fmt::Write as _;
 
 use crate::campaign::FailedRun;
+use crate::campaign::determinism::sources;
 use crate::campaign::environment::{Environment, TestName};
 use crate::campaign::fresh_process::FreshProcess;
 use crate::campaign::replay_line::Replay;
@@ -171,6 +172,9 @@ pub(super) fn run_single(
         1
     };
     compare_with_repetitions(scenario, &request, &mut outcome, attempts, process);
+    if let (Some(failure), Some(process)) = (outcome.report.failures.first_mut(), process) {
+        sources::explain(failure, &Request { config: Some(outcome.config), ..replay.request() }, process);
+    }
     outcome
 }
 

@@ -55,15 +55,6 @@ use crate::scenario::faults::strategy::Strategy;
 use crate::scenario::supervisor::evidence::Evidence;
 use crate::world::nodes::wakes::Wakes;
 
-/// Runs the campaign.
-///
-/// # Panics
-///
-/// If the regression file exists, and any line of it cannot be read.
-pub(crate) fn run(plan: &CampaignPlan, scenario: &dyn Scenario) -> CampaignReport {
-    run_after(plan, scenario, None)
-}
-
 /// The runs that precede the search of a Compose file.
 pub(crate) struct Prelude<'a> {
     pub(crate) without_faults: Outcome,
