@@ -9,6 +9,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 SYSTEMS = HERE.parent / "published-bugs/systems"
+COMPILER = ["cc"]
 SERVICE = {"command": "/app/program", "working_dir": "/data", "volumes": ["./app:/app:ro", "/data"], "init": True}
 SERVER = {"server": SERVICE}
 CLUSTER = {f"m{index}": {**SERVICE, "environment": [f"MEMBER={index}"]} for index in range(3)}
@@ -80,7 +81,7 @@ class Planted(Project):
 
     def change(self, version):
         options = ["-O1", "-pthread", "-Wall", "-Wno-unused-result", "-Wno-enum-compare", f"-DVERSION={version}", "-o", "app/program"]
-        subprocess.run(["cc", *options, HERE / f"programs/{self.name}.c"], cwd=self.directory, check=True)
+        subprocess.run([*COMPILER, *options, HERE / f"programs/{self.name}.c"], cwd=self.directory, check=True)
 
 
 class Published(Project):

@@ -12,7 +12,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::process::ExitCode;
 
 use clap::Parser;
-use samestep_sim::Test;
+use samestep_sim::{Check, Test};
 
 /// A published bug, and a workload that uses the crate as its documentation describes.
 struct Bug {
@@ -52,6 +52,11 @@ enum Command {
         #[arg(long, default_value_t = 3)]
         searches: u64,
     },
+    /// Make one whole search, with the settings of the variables `SIM_*`, and print its report.
+    Search {
+        /// The first bug whose name contains this text.
+        filter: String,
+    },
     /// Run each workload, and fail if a seed fails. Use it in `fixed/`.
     Pass {
         /// Only the bugs whose names contain this text.
@@ -84,6 +89,12 @@ fn main() -> ExitCode {
     let is_ok = match command {
         Command::Find { filter, seconds, searches } => {
             search::find_all(&select(&[BUGS, UNFIXED].concat(), &filter), seconds, searches)
+        }
+        Command::Search { filter } => {
+            let check = Check::new().without_regressions().without_process();
+            let report = check.report(select(BUGS, &filter)[0].define);
+            println!("{}", report.text());
+            report.is_ok()
         }
         Command::Pass { filter, seeds } => search::pass_all(&select(BUGS, &filter), seeds),
         #[cfg(feature = "textbook")]

@@ -68,6 +68,9 @@ pub(crate) fn of(inputs: &[Input]) -> Report {
         sum.fails_without_faults |= report.fails_without_faults;
         sum.signalled.extend(report.signalled.clone());
         sum.evidence.absorb(report.evidence.clone());
+        if let Some(coverage) = &report.coverage {
+            sum.coverage.get_or_insert_default().absorb(coverage.clone());
+        }
         sum.combinations = sum.combinations.max(report.combinations);
         for (service, counts) in &report.faults {
             let totals = sum.faults.entry(service.clone()).or_default();

@@ -62,6 +62,8 @@ impl Report {
                 .filter_map(<[_]>::last)
                 .copied()
                 .collect(),
+            coverage: findings.code_coverage,
+            lcov: findings.lcov,
             notes: findings.notes,
             ..self
         }
@@ -69,7 +71,7 @@ impl Report {
 
     fn cause(
         &self,
-        command::Cause { run, count, known_entry, id, first_run, faults, is_added }: command::Cause,
+        command::Cause { run, count, known_entry, id, first_run, faults, regression, ranking }: command::Cause,
     ) -> Cause {
         let cause = Cause {
             id: Some(format!("{id:016x}")),
@@ -81,7 +83,8 @@ impl Report {
             replay: run.line,
             directory: run.directory.map(|path| path.display().to_string()),
             known_entry,
-            regression: run.saved.filter(|_| is_added),
+            regression,
+            correlated: ranking,
             ..Cause::default()
         };
         Cause { command: self.command_of(&cause), ..cause }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use samestep_sim::command::{COLOURS, Effect, escape_html};
+use samestep_sim::command::{COLOURS, Effect, Ranking, escape_html};
 
 use super::{Cause, CrashSummary, Report, headline};
 use crate::terminal::{counted, printable};
@@ -50,6 +50,12 @@ impl Report {
             (
                 if self.crash.is_some() { "Faults" } else { "Runs in which each kind of fault acted" },
                 table(&self.fault_table()) + &outage.unwrap_or_default() + &self.legend(),
+            ),
+            (
+                "Coverage",
+                self.coverage
+                    .as_ref()
+                    .map_or_default(|_| format!("<pre>{}</pre>", escaped(&self.coverage_text()))),
             ),
             ("Course of the search", self.plots()),
             ("Shards", self.shards_table()),
@@ -111,8 +117,19 @@ fn article(cause: &Cause, unit: &str) -> String {
     let story = cause.story.strip_prefix(&format!("{}\n", cause.message)).unwrap_or(&cause.story);
     let [title, command, story] = [&headline(&cause.message), &cause.command, story].map(escaped);
     let (runs, links) = (counted(cause.runs, unit), links.unwrap_or_default());
+    let items = cause
+        .correlated
+        .iter()
+        .flat_map(Ranking::lines)
+        .map(|line| ["<li>", &escaped(&line), "</li>"].concat());
+    let items: String = items.collect();
+    let ranking = if items.is_empty() {
+        items
+    } else {
+        format!("<p>The most correlated functions:</p><ol>{items}</ol>")
+    };
     format!(
-        "<article><h3>{title}</h3><p>{runs} · <code>{command}</code>{links}</p><pre>{story}</pre></article>\n"
+        "<article><h3>{title}</h3><p>{runs} · <code>{command}</code>{links}</p><pre>{story}</pre>{ranking}</article>\n"
     )
 }
 

@@ -17,7 +17,8 @@ use std::path::{Path, PathBuf};
 
 use samestep_secrets::Masked;
 use samestep_sim::command::{
-    self, Abandoned, Doubt, Effect, Evidence, KnownCause, Note, NoteKind, Property, PropertyStatus, TestKind,
+    self, Abandoned, CodeCoverage, Doubt, Effect, Evidence, KnownCause, Note, NoteKind, Property,
+    PropertyStatus, Ranking, TestKind,
 };
 use serde::{Deserialize, Serialize};
 
@@ -67,6 +68,12 @@ pub(crate) struct Report {
     pub(crate) strategies: Vec<Strategy>,
     /// Numbers of runs, each with the number of behaviours that they reached.
     pub(crate) behaviours: Vec<[usize; 2]>,
+    /// The coverage of the executables that samestep-cover has built.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) coverage: Option<CodeCoverage>,
+    /// The file to which the search has written that coverage.
+    #[serde(skip)]
+    pub(crate) lcov: Option<PathBuf>,
     #[serde(rename = "typed_notes")]
     pub(crate) notes: Vec<Note>,
     /// `None` for a merge, and for a report of a release.
@@ -137,6 +144,9 @@ pub(crate) struct Cause {
     pub(crate) known_entry: Option<String>,
     /// The line that the regression file has gained.
     pub(crate) regression: Option<String>,
+    /// The five functions that are most correlated with it, if the search has coverage.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) correlated: Option<Ranking>,
     /// The further keys of `samestep crash`, whose failures have no timeline.
     #[serde(flatten, skip_deserializing)]
     pub(crate) crash: Option<CrashCause>,
@@ -238,6 +248,7 @@ impl Report {
             Some("xml") => Masked::markup(&self.junit()),
             Some("html") => Masked::markup(&self.html()),
             Some("md") => Masked::text(&self.markdown()),
+            Some("lcov") => Masked::text(&self.coverage.as_ref().map_or_default(CodeCoverage::lcov)),
             _ => self.to_json(),
         };
         Ok(command::replace_file(path, &text)?)
@@ -341,6 +352,12 @@ impl Report {
     fn lines(&self, is_wanted: impl Fn(NoteKind) -> bool) -> Vec<String> {
         let known = self.known.iter().map(KnownCause::to_string);
         self.remarks().iter().filter(|note| is_wanted(note.kind)).map(Note::to_string).chain(known).collect()
+    }
+
+    /// The lines about the coverage. Empty if the search has none.
+    fn coverage_text(&self) -> String {
+        let lcov = self.lcov.as_ref().map_or_default(|path| format!("  lcov: {}\n", path.display()));
+        self.coverage.as_ref().map_or_default(|coverage| coverage.text("--runs or --time") + &lcov)
     }
 
     /// The sentence about the longest outage of a search that has passed, if it had one.

@@ -24,6 +24,9 @@ impl Report {
         });
         text.extend(remarks.first().map(|_| '\n'));
         text.extend(remarks.into_iter().map(|line| line + "\n"));
+        if shows_extent && self.coverage.is_some() {
+            let _ = write!(text, "\n{}", self.coverage_text());
+        }
         let (verdict, rest) = self.conclusion();
         let _ = writeln!(
             text,

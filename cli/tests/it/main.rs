@@ -5,6 +5,7 @@ mod assertions;
 mod availability;
 mod branch_points;
 mod broken_examples;
+mod coverage;
 mod crash;
 mod crash_causes;
 mod crash_coverage;

@@ -27,6 +27,9 @@ pub struct Host {
     /// Only for samestep-guest: whether the program runs as in a container.
     #[doc(hidden)]
     pub is_container: bool,
+    /// Only for samestep-guest: whether the node is a server, and no client.
+    #[doc(hidden)]
+    pub is_server: bool,
     /// Only for samestep-guest: selects the order in which directories are listed. With 0, they are sorted.
     #[doc(hidden)]
     pub directory_seed: u64,
@@ -44,6 +47,7 @@ impl Host {
             restarts_on_panic: false,
             forward_checks: None,
             is_container: false,
+            is_server: false,
             directory_seed: 0,
         }
     }

@@ -1,12 +1,38 @@
 //! The adapters that users write.
 
+use std::cell::Cell;
 use std::error::Error;
+use std::fmt::Display;
 
 use samestep_oracle::{Answer, Checker};
 use samestep_sim::SimContext;
 
 /// The result of an adapter's function.
 pub type Fallible<T = ()> = Result<T, Box<dyn Error>>;
+
+/// Returns [`Answer::Refused`], and keeps the `reason` for the report of an outage. Call it within the adapter's `call`.
+///
+/// ```
+/// # use samestep_workloads::{Fallible, oracle::Answer};
+/// # fn call(reply: &str) -> Fallible<Answer<()>> {
+/// if reply.starts_with("-TRYAGAIN") {
+///     return Ok(samestep_workloads::refused(reply));
+/// }
+/// # Ok(Answer::Done(())) }
+/// ```
+pub fn refused<T>(reason: impl Display) -> Answer<T> {
+    REASON.set(Some(reason.to_string()));
+    Answer::Refused
+}
+
+/// The reason that this thread has passed to [`refused`] since the last call.
+pub(crate) fn take_reason() -> Option<String> {
+    REASON.take()
+}
+
+thread_local! {
+    static REASON: Cell<Option<String>> = const { Cell::new(None) };
+}
 
 /// A blocking connection to a server, or a handle of an embedded store. `M` is the checker, such as
 /// [`Set`](samestep_oracle::Set).

@@ -1,12 +1,17 @@
 //! The way in which the driver reaches an adapter.
 
 use std::error::Error;
+use std::future::poll_fn;
 use std::marker::PhantomData;
+use std::pin::pin;
 
 use samestep_oracle::{Answer, Checker};
 use samestep_sim::{SimContext, mark_progress};
 
-use crate::client::AsyncClient;
+use crate::client::{AsyncClient, take_reason};
+
+/// An answer, and the adapter's reason if it has given one for a refusal.
+pub(crate) type Reply<T> = (Answer<T>, Option<String>);
 
 pub(crate) trait Connector<M: Checker>: 'static {
     type Connection;
@@ -20,7 +25,7 @@ pub(crate) trait Connector<M: Checker>: 'static {
     async fn call(
         connection: Self::Connection,
         operation: M::Operation,
-    ) -> Result<(Answer<M::Outcome>, Self::Connection), ConnectionError>;
+    ) -> Result<(Reply<M::Outcome>, Self::Connection), ConnectionError>;
 
     /// An operation that the adapter still performs. Only a thread of an embedded store outlasts its client's timeout.
     fn open_call(&self) -> Option<M::Operation> {
@@ -60,11 +65,19 @@ impl<M: Checker, C: AsyncClient<M>> Connector<M> for Direct<C> {
         C::open(node, server).await.map_err(|error| ConnectionError::Broken(with_sources(&*error)))
     }
 
-    async fn call(
-        mut client: C,
-        operation: M::Operation,
-    ) -> Result<(Answer<M::Outcome>, C), ConnectionError> {
-        let answer = client.call(operation).await;
-        Ok((answer.map_err(|error| ConnectionError::Broken(with_sources(&*error)))?, client))
+    async fn call(mut client: C, operation: M::Operation) -> Result<(Reply<M::Outcome>, C), ConnectionError> {
+        let mut reason = None;
+        let answer = {
+            let mut call = pin!(client.call(operation));
+            // All clients share the thread, so a reason must not outlast the poll that gives it.
+            poll_fn(|cx| {
+                let poll = call.as_mut().poll(cx);
+                reason = take_reason().or(reason.take());
+                poll
+            })
+            .await
+        };
+        let answer = answer.map_err(|error| ConnectionError::Broken(with_sources(&*error)))?;
+        Ok(((answer, reason), client))
     }
 }

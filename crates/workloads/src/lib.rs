@@ -22,7 +22,7 @@ mod guest;
 
 mod workload;
 
-pub use client::{AsyncClient, Client, Fallible, Watcher};
+pub use client::{AsyncClient, Client, Fallible, Watcher, refused};
 pub use driver::padded;
 pub use generators::Model;
 pub use history::{Checker, ParseCheckerError};

@@ -313,8 +313,8 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "outer-clippy",
         commands: &[
-            "cargo clippy --quiet -p samestep-axum-* -p samestep-cli -p samestep-compose -p samestep-durable-kv \
-            -p samestep-https-files -p samestep-job-runner -p samestep-models -p samestep-quickstart \
+            "cargo clippy --quiet -p samestep-axum-* -p samestep-cli -p samestep-compose -p samestep-cover \
+            -p samestep-durable-kv -p samestep-https-files -p samestep-job-runner -p samestep-models -p samestep-quickstart \
             -p samestep-replicated-kv -p searches --all-features --all-targets -- -D warnings",
         ],
         packages: |package| package.is_in(&["cli", "examples", "programs/models", "programs/searches"]),

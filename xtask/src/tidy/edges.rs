@@ -98,7 +98,7 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
         // The adapters are tested on real sockets with the libraries that use them.
         ("provider-adapters", "tokio-providers") if is_dev => None,
         (from, to) if ASSEMBLED.contains(&(from, to)) => None,
-        (_, "cli" | "compose" | "outbox" | "replica" | "workloads") => {
+        (_, "cli" | "compose" | "cover" | "outbox" | "replica" | "workloads") => {
             Some("that crate assembles focused crates, so none of them may depend on it")
         }
         // `interpose` defines functions of the C library, which a program can do only once.
@@ -106,6 +106,8 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
         | ("sim" | "guest", "interpose")
         | ("tokio-providers" | "uring-rt", "os-files")
         | ("sim" | "lane-runner", "blame")
+        // The wrapper of rustc writes the map that a search reads, and guest passes the counters of programs to sim.
+        | ("sim" | "guest" | "cover", "coverage")
         // A process has one mask for all its reports.
         | ("sim" | "lane-runner" | "compose" | "cli", "secrets") => None,
         ("lane-runner", _) => Some("lane-runner's library may depend on replay-traits, blame and secrets only"),
@@ -123,7 +125,7 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
 /// The layer of a package in the architecture.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Layer<'a> {
-    /// `crates/<name>`, `cli` or `cli/compose`.
+    /// `crates/<name>`, `cli`, `cli/compose` or `cli/cover`.
     Crate(&'a str),
     /// `lanes` and the other packages in it, which may use every crate and each other.
     Lanes,
@@ -134,7 +136,9 @@ impl<'a> Layer<'a> {
     fn of(dir: &'a Path) -> Option<Self> {
         let parts: Vec<&str> = dir.iter().filter_map(|part| part.to_str()).collect();
         match parts[..] {
-            ["crates", name] | [name @ "cli"] | ["cli", name @ "compose"] => Some(Self::Crate(name)),
+            ["crates", name] | [name @ "cli"] | ["cli", name @ ("compose" | "cover")] => {
+                Some(Self::Crate(name))
+            }
             ["lanes"] | ["lanes", _] => Some(Self::Lanes),
             ["xtask"] => Some(Self::Xtask),
             _ => None,

@@ -63,14 +63,16 @@ const MODULES: &[(&str, &[&str])] = &[
     ("crates/uring-rt/src", &["sys"]),
     // The environment of a simulated process: trapped system calls, its heap, and the fork that creates it.
     ("crates/guest/src", &["sys"]),
+    // Calls the runtime that the linker may have added to the binary.
+    ("crates/coverage/src", &["sys"]),
     // Maps binaries, and searches them with vector instructions.
     ("crates/guest-sites/src", &["sys"]),
     // Makes system calls by their numbers, to compare each one with Linux.
     ("crates/guest/tests/it", &["raw"]),
     // A global allocator, which is an unsafe trait.
     ("crates/guest/tests", &["allocator"]),
-    // Wakers from integers, intercepted calls of the C library, and a list that the linker creates.
-    ("crates/sim/src", &["task_waker", "intercept", "site"]),
+    // Wakers from integers, and intercepted calls of the C library.
+    ("crates/sim/src", &["task_waker", "intercept"]),
     // Leases, and locks of open file descriptions.
     ("crates/os-files/src", &["sys"]),
     // Forks a test.
@@ -83,6 +85,8 @@ const MODULES: &[(&str, &[&str])] = &[
     ("crates/lmdb-log/tests/it", &["killed_reader", "judge"]),
     // The contract of owned buffers, and the aligned buffer for direct I/O.
     ("crates/provider-traits/src", &["io_buf", "aligned"]),
+    // A list that the linker creates, and the private system call of a simulated node.
+    ("crates/provider-traits/src/assertions", &["site", "link"]),
     // Lends the uninitialised memory of a reader to a provider.
     ("crates/provider-adapters/src", &["lent"]),
     // Functions that the linker uses instead of those of the C library.
@@ -93,6 +97,8 @@ const MODULES: &[(&str, &[&str])] = &[
     ("crates/blame/tests/it", &["raw"]),
     // Opens an LMDB environment, and calls the `main` of a test binary.
     ("programs", &["heed", "harness"]),
+    // Reads a flag without an atomic operation, so that its loop has no site.
+    ("cli/cover/tests/fixture", &["searches"]),
     // Maps files.
     ("programs/integration/tests/guest", &["mappings"]),
     // Planted bugs that must be caught: reading padding, a race, and a use after free.

@@ -15,6 +15,7 @@ use object::{LittleEndian, Object, ObjectSection};
 use samestep_guest_kernel::wire::{Access, AccessKind, Base, Goroutine, inode_by_name};
 
 use super::binary::{Section, section, unwound_functions};
+use super::counters::Counters;
 use super::go::GoTable;
 use super::random::hashes_own_code;
 use super::sanitizer::{Sanitizer, runtime_functions};
@@ -27,6 +28,7 @@ pub struct Accesses {
     first_site: u32,
     text: Location,
     constants: Location,
+    counters: Counters,
     /// Sorted, and without overlaps.
     functions: Vec<Function>,
     lacks_functions: bool,
@@ -93,8 +95,10 @@ impl Accesses {
         let [hash @ .., _, _, _, _] = inode_by_name(name).to_le_bytes();
         let waits = go.into_iter().flat_map(GoTable::functions).filter(|it| GO_WAITS.contains(&it.name));
         let waits = waits.map(|it| it.addresses.start).collect();
+        let counters = Counters::of(&elf);
         Some(Self {
             file,
+            counters,
             first_site: u32::from_le_bytes(hash),
             text,
             constants,
@@ -161,7 +165,8 @@ impl Accesses {
                 ..access
             })
         };
-        let mut accesses: Vec<Access> = instructions.iter().flatten().filter_map(describe).collect();
+        let mut accesses: Vec<Access> =
+            instructions.iter().flatten().filter(|it| !self.counters.has(it)).filter_map(describe).collect();
         if let Some(first) = accesses.first_mut() {
             first.is_entry = true;
             first.is_wake |= function.is_tested && function.is_closure;

@@ -6,6 +6,7 @@ use object::elf::{SHT_SYMTAB, STT_FUNC};
 use object::read::elf::{ElfFile64, SectionHeader, Sym};
 use object::{LittleEndian, Object, ObjectSection};
 
+use super::counters::Counters;
 use super::symbols::{self, Role};
 
 /// An executable. All addresses are those that the file states.
@@ -14,6 +15,7 @@ pub(super) struct Binary<'a> {
     pub(super) text: Section<'a>,
     /// The read-only data.
     pub(super) constants: Section<'a>,
+    pub(super) counters: Counters,
     /// The first address of each function and that of its unwind entry, sorted. Stripped binaries have them too.
     functions: &'a [[u8; 8]],
     /// The address from which `functions` counts.
@@ -43,7 +45,16 @@ impl<'a> Binary<'a> {
         let functions =
             functions.as_chunks().0.get(..count).ok_or("its section .eh_frame_hdr is truncated")?;
         let functions_base = index.address;
-        Ok(Self { entry: file.entry(), text, constants, functions, functions_base, unwind_entries, file })
+        Ok(Self {
+            entry: file.entry(),
+            text,
+            constants,
+            counters: Counters::of(&file),
+            functions,
+            functions_base,
+            unwind_entries,
+            file,
+        })
     }
 
     /// The function that contains `address`.

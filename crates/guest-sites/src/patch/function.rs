@@ -6,6 +6,7 @@ use std::ops::Range;
 use iced_x86::{Decoder, DecoderOptions, FlowControl, Instruction, Mnemonic, OpKind, Register};
 
 use super::binary::Binary;
+use super::counters::Counters;
 use super::stub::JUMP_BYTES;
 use super::{Group, Kind, Site, polling};
 
@@ -24,6 +25,7 @@ pub(super) struct Function<'a> {
     group: Group,
     code: &'a [u8],
     instructions: Vec<Instruction>,
+    pub(super) counters: Counters,
     /// The addresses that a jump may lead to. `None` if they are unknown.
     targets: Option<BTreeSet<u64>>,
 }
@@ -31,7 +33,10 @@ pub(super) struct Function<'a> {
 impl<'a> Function<'a> {
     /// Returns `None` if the range has anything but instructions.
     pub(super) fn decode(binary: &Binary<'a>, range: &Range<u64>, group: Group) -> Option<Self> {
-        Self::new(binary.text.range(range), range.start, group, |address| binary.constants.from(address))
+        let function = Self::new(binary.text.range(range), range.start, group, |address| {
+            binary.constants.from(address)
+        })?;
+        Some(Self { counters: binary.counters.clone(), ..function })
     }
 
     /// Decodes `code` at `start`. `constants` returns the read-only data from an address on.
@@ -51,7 +56,7 @@ impl<'a> Function<'a> {
             Group::Machine => None,
             Group::Threads => jump_targets(&instructions, &(start..start + code.len() as u64), constants),
         };
-        Some(Self { group, code, instructions, targets })
+        Some(Self { group, code, instructions, counters: Counters::default(), targets })
     }
 
     /// The site at the start of the function.
@@ -77,7 +82,8 @@ impl<'a> Function<'a> {
     }
 
     fn thread_sites(&self) -> Vec<Found<'a>> {
-        let mut kinds: Vec<_> = self.instructions.iter().map(kind_of).collect();
+        let mut kinds: Vec<_> =
+            self.instructions.iter().map(|it| kind_of(it).filter(|_| !self.counters.has(it))).collect();
         for (end, jump) in self.instructions.iter().enumerate() {
             if (jump.is_jcc_short() || jump.is_jmp_short())
                 && let Ok(start) =
@@ -85,6 +91,11 @@ impl<'a> Function<'a> {
                 && !leaves_at_once(&self.instructions[start..end])
             {
                 self.watch_loop(start..end, &mut kinds);
+            }
+        }
+        for index in 0..kinds.len() {
+            if kinds[index] == Some(Kind::Pause) && !self.has_space(index, &kinds) {
+                self.move_pause(index, &mut kinds);
             }
         }
         let site = |(index, kind): (usize, &Option<Kind>)| {
@@ -98,7 +109,8 @@ impl<'a> Function<'a> {
     ///
     /// A site without space for a jump traps in each iteration, so such a site stays only as the last resort.
     fn watch_loop(&self, body: Range<usize>, kinds: &mut [Option<Kind>]) {
-        let code = &self.instructions[body.clone()];
+        let code = self.instructions[body.clone()].iter().filter(|it| !self.counters.has(it));
+        let code = &code.copied().collect::<Vec<_>>();
         let is_short_atomic =
             |index: &usize| kinds[*index] == Some(Kind::Atomic) && !self.has_space(*index, kinds);
         let short_atomics: Vec<usize> = body.clone().filter(is_short_atomic).collect();
@@ -125,6 +137,41 @@ impl<'a> Function<'a> {
             Some(&place) => kinds[place] = Some(Kind::Poll),
             None => short_atomics.into_iter().for_each(|index| kinds[index] = Some(Kind::Retry)),
         }
+    }
+
+    /// Moves the site of a `pause` without space for a jump to the instructions that lead to it, if those have space.
+    /// Such a site may also count the pass that leaves the loop, which only adds a point of preemption.
+    fn move_pause(&self, pause: usize, kinds: &mut [Option<Kind>]) {
+        let mut moved = kinds.to_vec();
+        moved[pause] = None;
+        if self.add_pause_before(pause, PAUSE_DISTANCE_MAX, &mut moved) {
+            kinds.copy_from_slice(&moved);
+        }
+    }
+
+    /// Adds a site on each path to an instruction, at most `distance` instructions before it. Returns whether that worked.
+    fn add_pause_before(&self, index: usize, distance: usize, kinds: &mut [Option<Kind>]) -> bool {
+        use FlowControl::{IndirectBranch, Return, UnconditionalBranch};
+        let address = self.instructions[index].ip();
+        let is_jump = |it: &Instruction| it.is_jcc_short_or_near() || it.is_jmp_short_or_near();
+        let leads_here = |(other, it): &(usize, &Instruction)| {
+            (other + 1 == index
+                && !matches!(it.flow_control(), UnconditionalBranch | IndirectBranch | Return))
+                || (is_jump(it) && it.near_branch_target() == address)
+        };
+        let mut sources = self.instructions.iter().enumerate().filter(leads_here).peekable();
+        distance > 0
+            && sources.peek().is_some()
+            && sources.all(|(source, it)| {
+                if self.is_taken(source, kinds) || !(is_jump(it) || it.flow_control() == FlowControl::Next) {
+                    return false;
+                }
+                if self.has_space(source, kinds) {
+                    kinds[source] = Some(Kind::Pause);
+                    return true;
+                }
+                self.add_pause_before(source, distance - 1, kinds)
+            })
     }
 
     /// The instructions before a loop's first branch and from its last jump target on, if a stub can begin with them.
@@ -265,3 +312,6 @@ fn jump_targets<'a>(
     }
     Some(targets)
 }
+
+/// A comparison, a conditional jump and two plain ones can precede a `pause` of unoptimized code.
+const PAUSE_DISTANCE_MAX: usize = 4;

@@ -44,8 +44,9 @@ fn candidates(binary: &Binary<'_>, patterns: &[Pattern]) -> Vec<u64> {
         let mut offset = start;
         while let Some(found) = find_pair(searched, offset, *pair) {
             offset = found + 1;
-            if is_possible(text, found) {
-                candidates.push(binary.text.address + found as u64);
+            let address = binary.text.address + found as u64;
+            if is_possible(text, found) && !binary.counters.is_increment(&text[found..], address) {
+                candidates.push(address);
             }
         }
     }
@@ -65,7 +66,8 @@ fn is_likely(binary: &Binary<'_>, function: &Range<u64>, candidate: u64) -> bool
     }
     if (instruction.is_jcc_short() || instruction.is_jmp_short()) && instruction.ip() == candidate {
         let body = decoder(instruction.near_branch_target()).into_iter();
-        let body: Vec<_> = body.take_while(|next| next.ip() < candidate).collect();
+        let body: Vec<_> =
+            body.take_while(|next| next.ip() < candidate).filter(|it| !binary.counters.has(it)).collect();
         return polling::is_polling(&body, &instruction) || polling::polls_through_call(&body, &instruction);
     }
     kind_of(&instruction).is_some()

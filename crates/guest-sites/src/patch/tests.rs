@@ -93,6 +93,35 @@ fn a_short_atomic_stays_only_if_its_loop_has_no_space_for_another_site() {
 }
 
 #[test]
+fn a_counter_of_coverage_is_no_site_and_hides_no_polling_loop() {
+    // lock inc qword [rip + 0x1000]; cmp dword [rdi], 0; je back
+    let code = [0xF0, 0x48, 0xFF, 0x05, 0, 0x10, 0, 0, 0x83, 0x3F, 0, 0x74, 13_u8.wrapping_neg(), 0xC3];
+    let kinds = |llvm| {
+        let mut function = Function::new(&code, START, Group::Threads, |_| &[]).expect("the code is valid");
+        function.counters.llvm = llvm;
+        let kinds: Vec<_> = function.sites().iter().map(|site| site.kind).collect();
+        (kinds, function.counters.is_increment(&code, START))
+    };
+    assert_eq!(kinds(0x2008..0x2010), (vec![Kind::Poll], true));
+    assert_eq!(kinds(0x2000..0x2008), (vec![Kind::Atomic], false));
+}
+
+/// The loops are those that rustc makes of `spin_loop` without optimization.
+#[test]
+fn a_pause_without_space_moves_to_an_instruction_that_leads_to_it() {
+    let (test, pause): (&[u8], &[u8]) = (&[0xA8, 1], &[0xF3, 0x90]);
+    let back = |distance: u8| [0xEB, distance.wrapping_neg()];
+    assert_eq!(sites(&[CALL, test, &[0x75, 4], pause, &back(10), RETURN], &[]), [(4, Kind::Pause, 6)]);
+    let target_of_a_jump: &[&[u8]] = &[CALL, test, &[0x75, 6], &[0xEB, 0], pause, &back(12), RETURN];
+    assert_eq!(sites(target_of_a_jump, &[]), [(2, Kind::Pause, 6)]);
+    assert_eq!(
+        sites(&[CALL, pause, &back(6), RETURN], &[]),
+        [(2, Kind::Pause, 2)],
+        "no stub can make a call"
+    );
+}
+
+#[test]
 fn a_jump_back_to_a_return_is_no_loop() {
     // cmp byte [rdi], 0; je back
     let back = |distance: u8| [0x80, 0x3F, 0, 0x74, distance.wrapping_neg()];

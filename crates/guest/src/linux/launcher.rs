@@ -17,11 +17,15 @@ use samestep_provider_traits::simulator;
 
 use crate::error::Unsupported;
 use crate::linux::affinity::SharedProcessor;
+use crate::linux::counters::Counters;
 use crate::linux::link::Link;
 use crate::linux::patch::Table;
-use crate::linux::sys::{REQUEST_BYTES, Request, SERVER_ARGUMENT, SERVER_VARIABLE, check_dispatch, layout};
+use crate::linux::sys::{
+    REQUEST_BYTES, Request, SERVER_ARGUMENT, SERVER_VARIABLE, add_to_own_llvm_counters, check_dispatch,
+    is_own_binary_instrumented, layout,
+};
 use crate::linux::usage;
-use crate::linux::wire::{Reply, SnapshotRequest, Start, Turn};
+use crate::linux::wire::{Code, Reply, SnapshotRequest, Start, Turn};
 
 /// Checks whether this machine can run programs on simulated nodes. To skip a test on machines that cannot, call this
 /// function first, and return early if it fails.
@@ -49,6 +53,8 @@ struct Handle {
     /// `false` in a branch, if the process belongs to the snapshot. The next restore then needs it.
     is_own: Cell<bool>,
     processor: SharedProcessor,
+    /// `None` for a function of a binary that is not instrumented.
+    counters: Option<Counters>,
 }
 
 thread_local! {
@@ -59,10 +65,12 @@ thread_local! {
 static SERVER: Mutex<Option<Result<UnixStream, Unsupported>>> = Mutex::new(None);
 
 impl Process {
-    pub(crate) fn start(start: &Start, table: Option<&Table>) -> io::Result<Self> {
+    pub(crate) fn start(start: &Start, table: Option<&Table>, is_of_server: bool) -> io::Result<Self> {
+        let may_count = matches!(start.code, Code::Executable { .. }) || is_own_binary_instrumented();
+        let counters = may_count.then(|| Counters::new(is_of_server)).transpose()?;
         let (link, theirs) = Link::pair()?;
-        let descriptors: Vec<_> =
-            theirs.iter().map(AsFd::as_fd).chain(table.map(|it| it.file.as_fd())).collect();
+        let files = counters.iter().map(|it| &it.file).chain(table.map(|it| &it.file));
+        let descriptors: Vec<_> = theirs.iter().map(AsFd::as_fd).chain(files.map(AsFd::as_fd)).collect();
         let id = request(Request::Start, &descriptors).or_else(|_| request(Request::Start, &descriptors))?;
         if id <= 0 {
             return Err(io::Error::from_raw_os_error(-id));
@@ -75,6 +83,7 @@ impl Process {
             keepers: RefCell::default(),
             is_own: Cell::new(true),
             processor: SharedProcessor::new(),
+            counters,
         });
         PROCESSES.with_borrow_mut(|all| {
             all.retain(|other| other.strong_count() > 0);
@@ -131,12 +140,20 @@ impl Handle {
 impl Drop for Handle {
     fn drop(&mut self) {
         self.kill_if_own();
+        if let Some(counters) = &self.counters {
+            counters.collect(add_to_own_llvm_counters);
+        }
     }
 }
 
 /// Adds a snapshot to each process of this thread.
 pub(super) fn save_all() -> Result<(), String> {
     all().iter().try_for_each(|process| {
+        // Each branch inherits the counts so far with the memory of this process.
+        if let Some(counters) = &process.counters {
+            counters.collect(add_to_own_llvm_counters);
+            counters.clear();
+        }
         process.snapshots.update(|count| count + 1);
         process.keepers.replace(usage::children(process.id.get()));
         process.ask(SnapshotRequest::Save)
@@ -147,7 +164,11 @@ pub(super) fn save_all() -> Result<(), String> {
 pub(super) fn restore_all(processor: Option<usize>) -> bool {
     let request =
         |process: &Handle| SnapshotRequest::Restore { index: process.snapshots.get() - 1, processor };
-    all().iter().all(|process| process.ask(request(process)).is_ok())
+    all().iter().all(|process| {
+        let is_restored = process.ask(request(process)).is_ok();
+        process.counters.iter().for_each(Counters::clear);
+        is_restored
+    })
 }
 
 /// Leaves the processes so far to the parent of this fork.
@@ -198,10 +219,10 @@ fn with_server<T>(body: impl FnOnce(&mut UnixStream) -> T) -> Result<T, Unsuppor
 
 /// Returns the control socket, and the first line of the server.
 fn start_server() -> io::Result<(UnixStream, String)> {
-    // Each running program takes two descriptors, and the usual soft limit is only 1,024.
+    // Each running program takes up to three descriptors, and the usual soft limit is only 1,024.
     let limit = getrlimit(Resource::Nofile);
-    let doubled = limit.current.map(|soft| soft.saturating_mul(2).min(limit.maximum.unwrap_or(soft)));
-    let _raised = setrlimit(Resource::Nofile, Rlimit { current: doubled, ..limit });
+    let tripled = limit.current.map(|soft| soft.saturating_mul(3).min(limit.maximum.unwrap_or(soft)));
+    let _raised = setrlimit(Resource::Nofile, Rlimit { current: tripled, ..limit });
     let (ours, theirs) = UnixStream::pair()?;
     let server = Command::new("/proc/self/exe")
         .arg(SERVER_ARGUMENT)
@@ -225,7 +246,7 @@ fn request(request: Request, descriptors: &[BorrowedFd<'_>]) -> io::Result<i32> 
 
 fn exchange(server: &mut UnixStream, request: Request, descriptors: &[BorrowedFd<'_>]) -> io::Result<i32> {
     let message = request.encode();
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(4))];
     let mut ancillary = SendAncillaryBuffer::new(&mut space);
     if !descriptors.is_empty() {
         ancillary.push(SendAncillaryMessage::ScmRights(descriptors));

@@ -3,6 +3,7 @@
 use samestep_guest_kernel::{kernel, wire};
 use samestep_guest_sites::patch;
 
+mod counters;
 mod link;
 mod root;
 mod voidstar;

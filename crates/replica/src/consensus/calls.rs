@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft::eraftpb::{Entry, Message, MessageType};
-use samestep_provider_traits::StorageProvider;
+use samestep_provider_traits::{StorageProvider, assert_reachable};
 
 use super::{Core, TIMEOUT, state};
 use crate::error::{CallError, WatchError};
@@ -123,6 +123,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     /// Ends the calls that were sent. Their entries may be in a snapshot, or may still commit.
     pub(super) fn abandon_sent_calls(&mut self) {
         for group in self.calls.pending.drain(..std::mem::take(&mut self.calls.sent)) {
+            assert_reachable!("a call ends with an unknown outcome");
             self.calls.intake.answer(&group.callers, Err(CallError::Unknown));
         }
     }
@@ -140,6 +141,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         let is_current =
             self.calls.term == self.raw.raft.term && self.leader.is_none() && self.leader().is_some();
         if is_current && std::mem::take(&mut self.calls.must_resend) {
+            assert_reachable!("a follower resends its commands");
             self.send_groups(0);
         }
         if self.has_leader_contact() {

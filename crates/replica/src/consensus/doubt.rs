@@ -5,7 +5,7 @@
 //! candidate whose log ends before one of theirs. The doubt ends once its own log has reached that *floor*.
 
 use raft::eraftpb::{Message, MessageType};
-use samestep_provider_traits::StorageProvider;
+use samestep_provider_traits::{StorageProvider, assert_reachable};
 use serde::{Deserialize, Serialize};
 
 use super::Core;
@@ -85,6 +85,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         let log = &self.raw.raft.raft_log;
         let durable = (log.term(log.persisted).unwrap_or(0), log.persisted);
         if durable >= floor && !self.is_syncing_vote() {
+            assert_reachable!("a node catches up after it may have lost entries");
             self.standing = Standing::Sound;
             self.is_status_due = true;
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use raft::eraftpb::{Entry, Message, MessageType};
 use samestep_emission::{Change, NodeId, Term};
-use samestep_provider_traits::StorageProvider;
+use samestep_provider_traits::{StorageProvider, assert_reachable};
 
 use super::invariants::Fact;
 use super::membership::Round;
@@ -176,6 +176,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         let active: Vec<u64> =
             self.raw.raft.prs().iter().map(|(id, _)| *id).filter(|id| is_active(*id)).collect();
         if self.raw.raft.check_quorum && !self.state.members.has_majority(is_active) {
+            assert_reachable!("a leader steps down without a quorum");
             return self.step_down();
         }
         for (id, progress) in self.raw.raft.mut_prs().iter_mut() {

@@ -1,6 +1,6 @@
 //! The status that each node sends to each member, and the knowledge about a peer that follows from it.
 
-use samestep_provider_traits::StorageProvider;
+use samestep_provider_traits::{StorageProvider, assert_reachable};
 use serde::{Deserialize, Serialize};
 
 use super::checks::Report;
@@ -121,6 +121,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             .get_mut(from)
             .filter(|progress| self.leader.is_some() && (is_restarted || status.last.1 < progress.matched))
         {
+            assert_reachable!("a leader probes a restarted follower");
             peer.acknowledged = std::mem::take(&mut progress.matched).min(committed);
             progress.become_probe();
             progress.next_idx = last + 1;

@@ -3,7 +3,7 @@
 use futures_channel::oneshot;
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{ProgressState, SnapshotStatus, Storage};
-use samestep_provider_traits::StorageProvider;
+use samestep_provider_traits::{StorageProvider, assert_reachable};
 
 use super::Core;
 use super::apply::Committed;
@@ -159,6 +159,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         self.raw.advance_apply_to(index);
         // Entry 1 is the empty state with which each founder begins.
         if index > 1 {
+            assert_reachable!("a follower installs a snapshot");
             self.snapshots.installed += 1;
             self.report(Fact::Installed { index });
         }

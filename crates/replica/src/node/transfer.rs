@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use protobuf::Message as _;
 use raft::eraftpb::Message;
-use samestep_provider_traits::{Providers, TimeProvider};
+use samestep_provider_traits::{Providers, TimeProvider, assert_reachable};
 
 use super::Node;
 use super::server::Ended;
@@ -21,6 +21,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
             Ok(()) => true,
             Err(Ended::Node(error)) => return Err(error),
             Err(Ended::Connection) => {
+                assert_reachable!("the transfer of a snapshot breaks");
                 self.world.time().sleep(self.options.election_timeout / 2).await;
                 false
             }

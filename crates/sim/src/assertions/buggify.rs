@@ -3,69 +3,14 @@
 
 use std::fmt;
 use std::ops::Range;
-use std::time::Duration;
+
+use samestep_provider_traits::assertions::{Draw, Site, SiteKind};
 
 use crate::assertions::checks::Checks;
 use crate::assertions::current::{self, NoWorld};
-use crate::assertions::site::{Site, SiteKind};
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
 
-/// Returns whether the program should misbehave at this site, this time. A site in the source is active in 25 % of
-/// the runs. An active site returns `true` in 25 % of the calls. To change both probabilities, call [`buggify_init`]
-/// or [`Chaos::buggify`](crate::Chaos::buggify). Outside of a simulation the result is always `false`.
-///
-/// ```
-/// # fn flush() {}
-/// // A short batch is rare in practice, but must be handled correctly.
-/// let batch = if samestep_sim::buggify!() { 1 } else { 1000 };
-/// # flush();
-/// ```
-///
-/// A site can have a name: `buggify!("short batch")`.
-#[macro_export]
-macro_rules! buggify {
-    ($($name:literal)?) => {
-        $crate::chaos::macro_support::buggify(
-            $crate::__site!(Buggify, ::core::concat!($($name)?)),
-            ::core::option::Option::None,
-        )
-    };
-}
-
-/// Like [`buggify!`], but with another probability that an active site returns `true`: `buggify_with_prob!(0.01)`.
-/// Range: 0.0 to 1.0.
-#[macro_export]
-macro_rules! buggify_with_prob {
-    ($probability:expr $(, $name:literal)? $(,)?) => {
-        $crate::chaos::macro_support::buggify(
-            $crate::__site!(Buggify, ::core::concat!($($name)?)),
-            ::core::option::Option::Some($probability),
-        )
-    };
-}
-
-/// Returns `default`, or in some simulation runs a random value from `range`: `buggify_knob!(default, range)`. Use it
-/// for settings such as buffer sizes, to test unusual values.
-///
-/// Each call in the source is active in some of the runs, like a [`buggify!`]. An active call returns the same random
-/// value for the whole run. Outside of a simulation, the result is always `default`.
-///
-/// ```
-/// let buffer_bytes = samestep_sim::buggify_knob!(65_536, 1..4_096);
-/// # assert_eq!(buffer_bytes, 65_536);
-/// ```
-#[macro_export]
-macro_rules! buggify_knob {
-    ($default:expr, $range:expr $(, $name:literal)? $(,)?) => {
-        $crate::chaos::macro_support::knob(
-            $crate::__site!(Buggify, ::core::concat!($($name)?)),
-            $default,
-            $range,
-        )
-    };
-}
-
-/// Turns [`buggify!`] on. A site is active in a run with `activation_probability`. An active site returns `true` with
+/// Turns [`buggify!`](crate::buggify) on. A site is active in a run with `activation_probability`. An active site returns `true` with
 /// `firing_probability`. Both range from 0.0 to 1.0.
 ///
 /// Called within a run of a runner such as [`check`](crate::check), this applies to the rest of that run, and the
@@ -76,10 +21,11 @@ pub fn buggify_init(activation_probability: f64, firing_probability: f64) {
         Chance::from_probability(activation_probability),
         Chance::from_probability(firing_probability),
     );
+    current::begin_recording();
     current::with(|checks| checks.reset_buggify(buggify));
 }
 
-/// Turns [`buggify!`] off. Called within a run of a runner such as [`check`](crate::check), this applies to the rest of
+/// Turns [`buggify!`](crate::buggify) off. Called within a run of a runner such as [`check`](crate::check), this applies to the rest of
 /// that run. Otherwise, it applies to each [`SimWorld`](crate::SimWorld) that this thread steps directly.
 pub fn buggify_reset() {
     current::with(|checks| checks.reset_buggify(Buggify::default()));
@@ -90,7 +36,7 @@ pub(crate) fn disable_buggify() {
     current::with(|checks| checks.buggify = Buggify::default());
 }
 
-/// The [`buggify!`] sites that were executed, with their statistics. Called within a run, this covers that run. Called
+/// The [`buggify!`](crate::buggify) sites that were executed, with their statistics. Called within a run, this covers that run. Called
 /// outside of a run, it covers the tests and [`SimWorld`](crate::SimWorld)s that this thread has run since
 /// [`reset_assertion_results`](crate::reset_assertion_results), without single runs: see
 /// [`get_assertion_results`](crate::get_assertion_results).
@@ -98,7 +44,7 @@ pub fn buggify_sites() -> Vec<BuggifySite> {
     current::with(|checks| listing(checks))
 }
 
-/// Statistics of one [`buggify!`] site.
+/// Statistics of one [`buggify!`](crate::buggify) site.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BuggifySite {
@@ -163,45 +109,43 @@ impl Buggify {
     }
 }
 
-/// Implements [`buggify!`] and [`buggify_with_prob!`].
-#[doc(hidden)]
-pub fn buggify(site: &'static Site, probability: Option<f64>) -> bool {
-    current::with(|checks| {
-        let Some(chances) = checks.buggify.chances else { return false };
-        let fires = is_active(checks, site, chances) && {
-            let chance = probability.map_or(chances.firing, Chance::from_probability);
-            checks.buggify.decide(|choices| choices.happens(ChoiceFamily::Buggify, choice_site(site), chance))
-        };
-        checks.tally(site).stats.add(fires);
-        fires
+/// Makes the decision of a site. `None` is the ordinary behaviour.
+pub(super) fn decide(site: &'static Site, draw: Draw) -> Option<u64> {
+    current::with(|checks| match draw {
+        Draw::Firing(probability) => fires(checks, site, probability).then_some(0),
+        Draw::Knob(span) => knob(checks, site, span),
     })
 }
 
-/// Implements [`buggify_knob!`].
-#[doc(hidden)]
-pub fn knob<T: KnobValue>(site: &'static Site, default: T, range: Range<T>) -> T {
-    current::with(|checks| {
-        let is_turned = if let Some(chances) = checks.buggify.chances {
-            let is_active = is_active(checks, site, chances);
-            checks.tally(site).stats.add(is_active);
-            is_active
-        } else {
-            // When faults are healed, a setting that the program has already read keeps its value.
-            checks.tally(site).knob.is_some()
-        };
-        if !is_turned || range.is_empty() {
-            return default;
-        }
-        let span = range.end.offset_from(range.start);
-        let offset = match checks.tally(site).knob {
-            Some(offset) => offset,
-            None => {
-                checks.buggify.decide(|choices| choices.pick(ChoiceFamily::Buggify, choice_site(site), span))
-            }
-        };
-        checks.tally(site).knob = Some(offset);
-        range.start.at_offset(offset.min(span - 1))
-    })
+fn fires(checks: &mut Checks, site: &'static Site, probability: Option<f64>) -> bool {
+    let Some(chances) = checks.buggify.chances else { return false };
+    let fires = is_active(checks, site, chances) && {
+        let chance = probability.map_or(chances.firing, Chance::from_probability);
+        checks.buggify.decide(|choices| choices.happens(ChoiceFamily::Buggify, choice_site(site), chance))
+    };
+    checks.tally(site).stats.add(fires);
+    fires
+}
+
+/// The offset of a knob's value, below `span`.
+fn knob(checks: &mut Checks, site: &'static Site, span: u64) -> Option<u64> {
+    let is_turned = if let Some(chances) = checks.buggify.chances {
+        let is_active = is_active(checks, site, chances);
+        checks.tally(site).stats.add(is_active);
+        is_active
+    } else {
+        // When faults are healed, a setting that the program has already read keeps its value.
+        checks.tally(site).knob.is_some()
+    };
+    if !is_turned || span == 0 {
+        return None;
+    }
+    let offset = match checks.tally(site).knob {
+        Some(offset) => offset,
+        None => checks.buggify.decide(|choices| choices.pick(ChoiceFamily::Buggify, choice_site(site), span)),
+    };
+    checks.tally(site).knob = Some(offset);
+    Some(offset.min(span - 1))
 }
 
 /// Implements [`Providers::setting`](samestep_provider_traits::Providers::setting).
@@ -210,8 +154,7 @@ pub(crate) fn setting(name: &str, range: Range<u64>) -> Option<u64> {
         if let Some(value) = checks.settings.get(name) {
             return *value;
         }
-        // The sites of the macros have the low numbers.
-        let site = (xxhash_rust::xxh3::xxh3_64(name.as_bytes()) >> 33) as u32 | 1 << 31;
+        let site = hashed_site(xxhash_rust::xxh3::xxh3_64(name.as_bytes()));
         let chance = checks.buggify.chances.filter(|_| !range.is_empty())?.activation;
         let value = checks.buggify.decide(|choices| {
             let is_active = choices.happens(ChoiceFamily::Buggify, site, chance);
@@ -236,62 +179,11 @@ fn is_active(checks: &mut Checks, site: &'static Site, chances: Chances) -> bool
 }
 
 fn choice_site(site: &'static Site) -> u32 {
-    u32::try_from(site.index()).expect("a program must have fewer than 2^32 checks")
+    let own = || u32::try_from(site.index()).expect("a program must have fewer than 2^32 checks");
+    site.external_id().map_or_else(own, hashed_site)
 }
 
-/// Types of settings that [`buggify_knob!`] can return.
-#[doc(hidden)]
-pub trait KnobValue: Copy + PartialOrd {
-    /// The distance from `start` to this value.
-    fn offset_from(self, start: Self) -> u64;
-    /// The value at this distance above this one.
-    fn at_offset(self, offset: u64) -> Self;
-}
-
-macro_rules! knob_value {
-    ($($integer:ty),*) => {$(
-        impl KnobValue for $integer {
-            #[expect(
-                clippy::allow_attributes,
-                reason = "the type decides which of these casts can lose bits"
-            )]
-            #[allow(
-                clippy::cast_possible_truncation,
-                clippy::cast_sign_loss,
-                clippy::cast_lossless,
-                clippy::cast_possible_wrap,
-                reason = "the difference of two values of at most 64 bits, and back"
-            )]
-            fn offset_from(self, start: Self) -> u64 {
-                (self as i128 - start as i128) as u64
-            }
-
-            #[expect(
-                clippy::allow_attributes,
-                reason = "the type decides which of these casts can lose bits"
-            )]
-            #[allow(
-                clippy::cast_possible_truncation,
-                clippy::cast_sign_loss,
-                clippy::cast_lossless,
-                reason = "between two values of the type"
-            )]
-            fn at_offset(self, offset: u64) -> Self {
-                (self as i128 + offset as i128) as Self
-            }
-        }
-    )*};
-}
-
-knob_value!(u8, u16, u32, u64, usize, i8, i16, i32, i64, isize);
-
-/// Distances are in nanoseconds.
-impl KnobValue for Duration {
-    fn offset_from(self, start: Self) -> u64 {
-        u64::try_from(self.saturating_sub(start).as_nanos()).unwrap_or(u64::MAX)
-    }
-
-    fn at_offset(self, offset: u64) -> Self {
-        self.saturating_add(Self::from_nanos(offset))
-    }
+/// The sites of this binary have the low numbers.
+const fn hashed_site(hash: u64) -> u32 {
+    (hash >> 33) as u32 | 1 << 31
 }

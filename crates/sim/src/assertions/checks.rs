@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use samestep_oracle::ReplicaHashes;
+
 use crate::assertions::buggify::Buggify;
-use crate::assertions::site::{Site, SiteKind, sites};
 use crate::assertions::tally::{AssertionStats, Tally};
+use crate::assertions::{Site, SiteKind, sites};
 use crate::kernel::NodeId;
 use crate::kernel::time::SimTime;
 
@@ -53,6 +55,8 @@ pub(crate) struct Checks {
     pub(crate) buggify: Buggify,
     /// The settings that libraries have asked for in this run, each with its drawn value if it has one.
     pub(crate) settings: BTreeMap<String, Option<u64>>,
+    /// The hashes of `assert_same_state!` in this run, by the name of the check.
+    pub(super) states: BTreeMap<&'static str, ReplicaHashes>,
 }
 
 impl Checks {
@@ -62,7 +66,7 @@ impl Checks {
     }
 
     pub(crate) fn tally(&mut self, site: &'static Site) -> &mut Tally {
-        if let Some(id) = site.external_id {
+        if let Some(id) = site.external_id() {
             let (shown, tally) =
                 self.external.entry((id, site.kind())).or_insert_with(|| (site, Tally::default()));
             // The location in a report must not depend on the order of the runs.
@@ -108,6 +112,7 @@ impl Checks {
     pub(crate) fn reset(&mut self) {
         self.tallies.clear();
         self.external.clear();
+        self.states.clear();
         self.failures.clear();
         self.failure_count = 0;
     }
@@ -116,7 +121,7 @@ impl Checks {
     pub(crate) fn reset_buggify(&mut self, buggify: Buggify) {
         self.buggify = buggify;
         self.settings.clear();
-        for tally in &mut self.tallies {
+        for tally in self.tallies.iter_mut().chain(self.external.values_mut().map(|(_, tally)| tally)) {
             (tally.active, tally.knob) = (None, None);
         }
     }
@@ -139,6 +144,21 @@ impl Checks {
         sites().iter().map(|&site| (site, self.tallies.get(site.index()))).chain(external)
     }
 
+    /// `buggify!` injects the faults of the program itself.
+    pub(crate) fn has_buggify_fired(&self) -> bool {
+        self.seen().any(|(site, tally)| {
+            site.kind() == SiteKind::Buggify && tally.is_some_and(|it| it.stats.successes > 0)
+        })
+    }
+
+    /// Like [`Self::seen`], for a verdict. The checks of dependencies count only if they have failed.
+    pub(crate) fn judged(&self) -> impl Iterator<Item = (&'static Site, Option<&Tally>)> {
+        self.seen().filter(|(site, tally)| {
+            let has_failed = tally.is_some_and(|it| it.stats.successes < it.stats.total_checks);
+            !site.is_of_dependency() || (site.kind().is_strict() && has_failed)
+        })
+    }
+
     /// Number of sites at which a check passed or `buggify` fired, plus the number of value combinations that were
     /// seen.
     pub(crate) fn reached(&self) -> usize {
@@ -150,14 +170,27 @@ impl Checks {
     /// unless an executable has declared that a run should reach them.
     pub(crate) fn results(&self) -> BTreeMap<String, AssertionStats> {
         let mut results = BTreeMap::<String, AssertionStats>::new();
-        for (site, tally) in self.seen() {
-            let is_expected = site.external_id.is_some()
+        for (site, tally) in self.judged() {
+            let is_expected = site.external_id().is_some()
                 && !matches!(site.kind(), SiteKind::AlwaysOrUnreachable | SiteKind::Unreachable);
             let Some(tally) = tally.filter(|tally| tally.stats.total_checks > 0 || is_expected) else {
                 continue;
             };
             if site.kind() != SiteKind::Buggify {
                 results.entry(site.name().to_owned()).or_default().absorb(&tally.stats);
+            }
+        }
+        results
+    }
+
+    /// Statistics by name, of all checks in one crate of this binary.
+    pub(crate) fn results_of(&self, crate_name: &str) -> BTreeMap<String, AssertionStats> {
+        let crate_name = crate_name.replace('-', "_");
+        let mut results = BTreeMap::<String, AssertionStats>::new();
+        for (site, tally) in self.seen().filter(|(site, _)| site.kind() != SiteKind::Buggify) {
+            if site.module().split("::").next() == Some(&crate_name) {
+                let stats = results.entry(site.name().to_owned()).or_default();
+                tally.inspect(|tally| stats.absorb(&tally.stats));
             }
         }
         results

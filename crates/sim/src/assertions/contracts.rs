@@ -5,8 +5,8 @@ use std::fmt;
 
 use crate::assertions::checks::Checks;
 use crate::assertions::current;
-use crate::assertions::site::{Site, SiteKind};
 use crate::assertions::tally::AssertionStats;
+use crate::assertions::{Site, SiteKind};
 
 /// Returns a description of each check that broke its rule, such as a `sometimes` check that never passed. [`SiteKind`]
 /// lists the rules.
@@ -95,7 +95,7 @@ pub(crate) fn violations(checks: &Checks) -> Vec<ContractViolation> {
             _ => None,
         }
     };
-    checks.seen().map(|(site, tally)| (site, tally.map(|tally| &tally.stats))).filter_map(of_site).collect()
+    checks.judged().map(|(site, tally)| (site, tally.map(|tally| &tally.stats))).filter_map(of_site).collect()
 }
 
 /// Whether there are `sometimes` checks in the modules under test, and each of them passed in some run.
@@ -108,7 +108,7 @@ pub(crate) fn all_sometimes_reached(checks: &Checks) -> bool {
     };
     let under_test = modules_under_test(checks);
     let mut sites = checks
-        .seen()
+        .judged()
         .filter(|(site, _)| is_sometimes(site.kind()) && under_test.contains(site.module()))
         .map(|(_, tally)| tally.is_some_and(|tally| tally.stats.successes > 0))
         .peekable();

@@ -1,9 +1,10 @@
 //! Selects the table that the macros write to: the table of the current run, or else the thread's own.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use crate::assertions::checks::Checks;
+use crate::assertions::forward;
 use crate::failure::Failure;
 use crate::kernel::NodeId;
 use crate::kernel::time::SimTime;
@@ -19,6 +20,7 @@ pub(crate) struct Scope(());
 impl Scope {
     /// Enters the scope of `checks`.
     pub(crate) fn enter(checks: &Rc<RefCell<Checks>>) -> Self {
+        begin_recording();
         SCOPES.with_borrow_mut(|scopes| scopes.push(Rc::clone(checks)));
         Self(())
     }
@@ -29,6 +31,17 @@ impl Drop for Scope {
         let checks = SCOPES.with_borrow_mut(Vec::pop);
         drop(checks);
     }
+}
+
+/// Lets this thread record its checks from now on. Other threads of the process still store nothing.
+pub(crate) fn begin_recording() {
+    if !IS_RECORDING.replace(true) {
+        forward::install();
+    }
+}
+
+pub(super) fn is_recording() -> bool {
+    IS_RECORDING.get()
 }
 
 /// Calls `f` with the current table borrowed. `f` must not run code of the program.
@@ -86,6 +99,7 @@ pub(crate) fn thread_seed() -> u64 {
 pub(crate) struct NoWorld;
 
 thread_local! {
+    static IS_RECORDING: Cell<bool> = const { Cell::new(false) };
     static SCOPES: RefCell<Vec<Rc<RefCell<Checks>>>> = const { RefCell::new(Vec::new()) };
     static OWN: RefCell<Checks> = RefCell::default();
 }

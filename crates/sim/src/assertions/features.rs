@@ -2,7 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::assertions::site::Site;
+use crate::assertions::Site;
 use crate::random::stream::combine;
 use crate::world::registry::current;
 use crate::world::try_enter;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::assertions::macros::fail;
+use crate::assertions::record::fail;
 use crate::assertions::state::StateRegistry;
 use crate::failure::panic_hook::panic_message;
 use crate::kernel::time::SimTime;

@@ -38,6 +38,8 @@ use crate::scenario::Test;
 /// prints the faults that remain, the last output of each member, and the command that reproduces the run. It also
 /// writes a directory with this report as text and JSON, a timeline, and the whole output of each node.
 ///
+/// With `samestep-cover cargo test`, the report also has the code that never ran, or that is correlated with a failure.
+///
 /// ```
 /// use samestep_sim::{Chaos, SimContext, check};
 /// use std::time::Duration;
@@ -291,11 +293,11 @@ impl Check {
             one_run(&scenario, &replay, &environment, process.as_ref());
             return;
         }
-        let report = self.campaign(&environment, &test, &scenario, process, Some(test.clone()));
+        let (report, coverage) = self.campaign(&environment, &test, &scenario, process, Some(test.clone()));
         publish_checks(&report.checks);
         let name = test.test.clone().unwrap_or_else(|| "check".to_owned());
         let directory = environment.failure_directory(&test);
-        let explain = || failure_text(&name, &test, &scenario, &report, directory.as_ref());
+        let explain = || failure_text(&name, &test, &scenario, &report, directory.as_ref(), &coverage);
         assert!(report.failed.is_empty(), "{}", explain());
         assert!(!self.is_inconclusive(&report), "{}{ALLOW_INCONCLUSIVE}", explain());
         let notes = unused_faults_text(&report) + &lines(notes(&report)) + &verdict_text(&report);
@@ -303,8 +305,13 @@ impl Check {
             lines(report.work.note().into_iter().chain(report.availability.note())),
             lines(reach(&report, "SIM_SEEDS")),
         );
-        let output = format!("{name}: {} seeds passed\n{}{work}{reach}", report.runs, notes.trim_start());
-        if notes.is_empty() && !report.reach.is_growing() && environment.time_limit.is_none() {
+        let output =
+            format!("{name}: {} seeds passed\n{}{work}{reach}{coverage}", report.runs, notes.trim_start());
+        if notes.is_empty()
+            && coverage.is_empty()
+            && !report.reach.is_growing()
+            && environment.time_limit.is_none()
+        {
             eprint!("{output}");
         } else {
             // A test harness hides the printed text of a test that passes.
@@ -332,10 +339,10 @@ impl Check {
         if let Some(replay) = environment.run_to_show() {
             show_run(&scenario, &replay, &environment, process.as_ref(), None);
         }
-        let report = self.campaign(&environment, &test, &scenario, process, None);
+        let (report, coverage) = self.campaign(&environment, &test, &scenario, process, None);
         publish_checks(&report.checks);
         let directory = environment.output.as_ref().and_then(|_| environment.failure_directory(&test));
-        let output = failure_text("check", &test, &scenario, &report, directory.as_ref());
+        let output = failure_text("check", &test, &scenario, &report, directory.as_ref(), &coverage);
         let is_inconclusive = environment.one_run().is_none() && self.is_inconclusive(&report);
         let advice = if is_inconclusive { ALLOW_INCONCLUSIVE } else { "" };
         CheckReport { report, is_inconclusive, text: output + advice }
@@ -351,6 +358,7 @@ impl Check {
         if self.reads_environment { Environment::read() } else { Environment::default() }
     }
 
+    /// Returns the results, and the text about the coverage.
     fn campaign(
         &self,
         environment: &Environment,
@@ -358,7 +366,7 @@ impl Check {
         scenario: &dyn Scenario,
         process: Option<FreshProcess>,
         announces_as: Option<TestName>,
-    ) -> CampaignReport {
+    ) -> (CampaignReport, String) {
         let name = test.test.clone().unwrap_or_else(|| "check".to_owned());
         let (master_seed, control) = environment.search(&name, self.master_seed, self.control);
         let plan = CampaignPlan {
@@ -385,7 +393,12 @@ impl Check {
             process,
             only: environment.one_run(),
         };
-        campaign::run(&plan, scenario)
+        let mut report = campaign::run(&plan, scenario);
+        let is_instrumented = report.code_coverage.is_some() || !report.raw_profiles.is_empty();
+        let directory = is_instrumented.then(|| environment.failures_path(test)).flatten();
+        let lcov = report.write_coverage(directory.as_deref());
+        let coverage = report.coverage_text(lcov.as_deref(), "SIM_SEEDS");
+        (report, coverage)
     }
 }
 
@@ -455,9 +468,15 @@ impl CheckReport {
         self.report.inert()
     }
 
-    /// Statistics of the test's checks, by the name of the check.
+    /// Statistics of the test's checks, by the name of the check. Those of dependencies are included only if they have failed.
     pub fn assertions(&self) -> std::collections::BTreeMap<String, AssertionStats> {
         self.report.assertions()
+    }
+
+    /// Statistics of all checks in one crate of the test binary, by the name of the check. Unlike [`Self::assertions`],
+    /// this includes a dependency's checks, and those that no run has executed.
+    pub fn assertions_of(&self, crate_name: &str) -> std::collections::BTreeMap<String, AssertionStats> {
+        self.report.checks.results_of(crate_name)
     }
 
     /// The text that [`check`] would print for this report.

@@ -172,7 +172,7 @@ impl Environment {
     }
 
     /// The directory for the failures of `test`. `None` without `SIM_OUTPUT` and a target directory of cargo.
-    fn failures_path(&self, test: &TestName) -> Option<PathBuf> {
+    pub(crate) fn failures_path(&self, test: &TestName) -> Option<PathBuf> {
         let executable = std::env::current_exe().unwrap_or_default();
         let target = std::env::var_os("CARGO_TARGET_DIR").map(PathBuf::from);
         let root = self.output.clone().or_else(|| default_root(&executable, target))?;

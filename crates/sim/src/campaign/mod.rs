@@ -21,6 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use samestep_coverage::{Ranking, Summary};
+
 use crate::assertions::{AssertionStats, Checks, ContractViolation, contract_violations};
 use crate::campaign::fresh_process::FreshProcess;
 use crate::campaign::policy::{Announcement, SearchPolicy};
@@ -148,6 +150,12 @@ pub(crate) struct CampaignReport {
     /// Number of crash points that were tried, if the plan asks for them.
     pub(crate) crash_points: Option<usize>,
     pub(crate) checks: Checks,
+    /// `None` unless samestep-cover has built a program. This and the next two fields are set when the search ends.
+    pub(crate) code_coverage: Option<Summary>,
+    /// The code that is correlated with each cause.
+    pub(crate) rankings: BTreeMap<String, Ranking>,
+    /// The executables with LLVM's counters, each with its profile, until those are written.
+    pub(crate) raw_profiles: Vec<(PathBuf, Vec<u8>)>,
     /// Number of faults that acted, by family.
     pub(crate) acted: BTreeMap<FaultFamily, u64>,
     /// Number of runs in which each family was on.
@@ -194,6 +202,7 @@ pub(crate) struct FailedRun {
     pub(crate) replay: Replay,
     /// The run as it was found.
     found: Replay,
+    found_facts: Option<Facts>,
     /// The hash of the run that `replay` selects.
     hash: u64,
     /// The files of the machine that the whole run has read.
@@ -223,7 +232,21 @@ impl FailedRun {
         &self.shrunk.as_ref().map_or(&self.failures, |shrunk| &shrunk.failures)[0]
     }
 
-    /// Its line of a regression file.
+    /// Its line of a regression file. A half-shrunk run lists each of its decisions, which is too much to commit. The
+    /// run as it was found then takes its place.
+    pub(crate) fn regression(&self) -> Saved {
+        if self.short_line().len() >= self.line().len() {
+            return self.saved();
+        }
+        let mut facts = self.found_facts.clone();
+        if let Some((found, now)) = facts.as_mut().zip(self.facts.as_ref()) {
+            found.unshrunk = true;
+            found.beside.clone_from(&now.beside);
+        }
+        Saved::new(self.found.clone(), self.inputs.clone(), &self.failures[0].to_string(), facts)
+    }
+
+    /// The run that `replay` selects, in the format of a regression file.
     pub(crate) fn saved(&self) -> Saved {
         Saved::new(self.replay.clone(), self.inputs.clone(), &self.failure().to_string(), self.facts.clone())
     }

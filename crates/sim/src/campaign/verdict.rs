@@ -78,9 +78,9 @@ impl CampaignReport {
 
     pub(crate) fn properties(&self) -> Vec<Property> {
         let mut properties = Vec::new();
-        for (site, tally) in self.checks.seen().filter(|(site, _)| site.kind() != SiteKind::Buggify) {
+        for (site, tally) in self.checks.judged().filter(|(site, _)| site.kind() != SiteKind::Buggify) {
             let Some(counts) = tally.map(|tally| &tally.stats) else { continue };
-            let is_false = is_safety(site.kind()) && counts.successes < counts.total_checks;
+            let is_false = site.kind().is_strict() && counts.successes < counts.total_checks;
             let status = match site.kind() {
                 _ if is_false && self.false_checks.contains(site.name()) => PropertyStatus::Failed,
                 _ if is_false => PropertyStatus::Known,
@@ -98,19 +98,14 @@ impl CampaignReport {
     }
 
     fn assertion_count(&self) -> usize {
-        let seen = self.checks.seen().filter_map(|(site, tally)| Some((site.kind(), &tally?.stats)));
+        let seen = self.checks.judged().filter_map(|(site, tally)| Some((site.kind(), &tally?.stats)));
         seen.filter(|(kind, counts)| {
             if *kind == SiteKind::Unreachable {
                 counts.total_checks == 0
             } else {
-                is_safety(*kind) && counts.successes > 0
+                kind.is_strict() && counts.successes > 0
             }
         })
         .count()
     }
-}
-
-/// Whether one run can violate a check of this kind.
-const fn is_safety(kind: SiteKind) -> bool {
-    matches!(kind, SiteKind::Always | SiteKind::AlwaysOrUnreachable | SiteKind::Unreachable)
 }

@@ -31,6 +31,7 @@ pub use crate::scenario::services::{Defect, Service};
 pub use crate::scenario::supervisor::DiskFailure;
 pub use crate::scenario::supervisor::evidence::{Doubt, Evidence};
 pub use crate::scenario::supervisor::summary::UsualOutput;
+pub use samestep_coverage::{Ranking, Summary as CodeCoverage};
 pub use search::evidence::{Original, RunEnd};
 pub use search::findings::{Cause, Findings};
 pub use search::fix::{FixCheck, FixSearch, OtherCause};

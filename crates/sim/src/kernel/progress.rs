@@ -111,6 +111,10 @@ impl Progress {
         });
     }
 
+    pub(crate) fn is_server(&self, node: Option<NodeId>) -> bool {
+        matches!(node.and_then(|node| self.members.get(node.0 as usize)), Some(Member::Server(_)))
+    }
+
     /// Makes the first start of all servers last until [`Self::end_setup`].
     pub(crate) const fn begin_setup(&mut self) {
         self.is_in_setup = true;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use samestep_coverage::Ranking;
 use samestep_secrets::{Masked, mask};
 use serde_json::{Map, Value, json};
 
@@ -25,6 +26,7 @@ pub(crate) struct Explanation<'a> {
     timeline: Timeline,
     decisions: Vec<String>,
     outputs: BTreeMap<NodeId, NodeOutput<'a>>,
+    ranking: Option<&'a Ranking>,
     /// Whether this repetition was abandoned before the failure. Its story would then mislead.
     pub(crate) ends_early: bool,
 }
@@ -50,8 +52,19 @@ impl<'a> Explanation<'a> {
             timeline,
             decisions: decisions(outcome),
             outputs: outputs(&outcome.report.faults),
+            ranking: None,
             ends_early: false,
         }
+    }
+
+    /// Adds the code that is correlated with the failure in its search.
+    pub(crate) fn set_ranking(&mut self, ranking: Option<&'a Ranking>) {
+        self.ranking = ranking;
+        self.timeline.correlated = ranking.into_iter().flat_map(Ranking::lines).collect();
+    }
+
+    pub(crate) fn ranking_text(&self) -> String {
+        self.ranking.map_or_default(|ranking| mask(&ranking.to_string()))
     }
 
     pub(crate) const fn timeline(&self) -> &Timeline {
@@ -186,7 +199,7 @@ impl<'a> Explanation<'a> {
                 last_output.insert(node_name(nodes, Some(*node)).to_owned(), lines.into());
             }
         }
-        json!({
+        let mut json = json!({
             "version": JSON_VERSION,
             // Many readers of JSON round numbers above 2^53.
             "seed": report.seed.to_string(),
@@ -200,7 +213,11 @@ impl<'a> Explanation<'a> {
             "decisions": self.decisions,
             "last_output": last_output,
             "nodes": nodes.iter().zip(logs).map(|(name, log)| json!({ "name": name, "log": log })).collect::<Vec<_>>(),
-        })
+        });
+        if let Some(ranking) = self.ranking {
+            json["correlated"] = json!(ranking);
+        }
+        json
     }
 }
 

@@ -33,6 +33,7 @@ pub(super) fn page(timeline: &Timeline) -> Masked {
         ("{{TITLE}}", title.clone()),
         ("{{STYLE}}", Masked::literal(STYLE)),
         ("{{TITLE}}", title),
+        ("{{CORRELATED}}", correlated(timeline)),
         ("{{DATA}}", data),
         ("{{SCRIPT}}", Masked::literal(SCRIPT)),
     ];
@@ -44,6 +45,18 @@ pub(super) fn page(timeline: &Timeline) -> Masked {
         rest = after;
     }
     page.into_iter().chain([Masked::literal(rest)]).collect()
+}
+
+/// Empty unless the search has ranked the code.
+fn correlated(timeline: &Timeline) -> Masked {
+    let items = timeline.correlated.iter().map(|line| ["<li>", &escaped(&mask(line)), "</li>"].concat());
+    let items: String = items.collect();
+    if items.is_empty() {
+        return Masked::literal("");
+    }
+    Masked::markup(&format!(
+        r#"<details id="correlated" open><summary>Code that is correlated with this failure</summary><ol>{items}</ol></details>"#
+    ))
 }
 
 /// Removes `count` marks: the oldest ones of the frequent kinds, and then the oldest lines of output. Cited calls stay.

@@ -60,6 +60,7 @@ fn some_run() -> Timeline {
         faults: vec![fault],
         failures: Vec::new(),
         cited_calls: [].into(),
+        correlated: Vec::new(),
         story: Vec::new(),
     }
     .with_failures([failure])

@@ -30,6 +30,6 @@ fn with_date(config: u64, date: Date) -> u64 {
 }
 
 /// Raise it once in each release that changes a run of sim or of guest. It has three hexadecimal digits in a line.
-const ENGINE: u64 = 9;
+const ENGINE: u64 = 10;
 const HASH_BITS: u32 = 20;
 const BELOW_DATE: u64 = 0xffff_ffff;

@@ -163,6 +163,7 @@ impl WorldConfig {
             call_budget: CallBudget::default(),
             schedule,
             polled: keeps_all.then(Vec::new),
+            counts_blocks: samestep_coverage::run::own_footer().is_some(),
             random,
             ambient: Ambient::of_part(self.seed, random),
             last_event: None,

@@ -437,9 +437,10 @@ impl Shared {
             task.fail(JoinError::Panicked { message });
         }
         {
-            let kernel = &mut self.core.borrow_mut().kernel;
-            kernel.node = None;
-            kernel.task = None;
+            let core = &mut *self.core.borrow_mut();
+            core.kernel.node = None;
+            core.kernel.task = None;
+            core.note_role();
         }
         if let Some(mut task) = removed {
             // Without a handle to the task, this drops its output.
@@ -473,6 +474,7 @@ impl WorldState {
         let behind = self.schedule.polled(ready.woke_itself(task.slot()));
         self.kernel.node = None;
         self.kernel.task = None;
+        self.note_role();
         if let Some(found) = self.tasks.get_mut(task.slot()) {
             mem::swap(&mut found.waits, &mut self.kernel.waits);
             debug_assert!(found.future.is_none(), "a task must not get a new future while it is polled");
@@ -524,8 +526,18 @@ impl WorldState {
         if self.polled.is_some() {
             self.note_polled(slot);
         }
+        self.note_role();
         self.kernel.record([u64::from(b'P'), 0, 0, 0], || Traced::TaskPolled);
         Some(future)
+    }
+
+    /// Tells the probes whether the code that runs next belongs to a server.
+    #[expect(clippy::inline_always, reason = "runs at every poll")]
+    #[inline(always)]
+    fn note_role(&self) {
+        if self.counts_blocks {
+            samestep_coverage::run::set_server(self.kernel.progress.is_server(self.kernel.node));
+        }
     }
 
     #[cold]

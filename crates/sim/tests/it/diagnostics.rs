@@ -185,7 +185,7 @@ fn a_saved_run_is_never_skipped_silently() {
     let error = report("11\n=======\n13\n").unwrap_err().downcast::<String>().unwrap();
     assert!(error.contains("saved.txt: line 2 "), "{error}");
     assert!(
-        report("11@20250101009000ab\n")
+        report("11@2025010100a000ab\n")
             .unwrap()
             .contains("seed 11 was saved with another test configuration")
     );

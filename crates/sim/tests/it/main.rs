@@ -1,6 +1,7 @@
 //! Tests of the public interface.
 
 mod applications;
+mod assertions;
 mod availability;
 mod builder;
 mod check;

@@ -2,6 +2,8 @@
 
 use std::io;
 
+use samestep_provider_traits::assert_reachable;
+
 use crate::error::Failure;
 use crate::log::Log;
 use crate::log::pending::{MetaFile, PendingOps};
@@ -69,6 +71,7 @@ impl Log {
         if !self.health.is_usable() {
             return;
         }
+        assert_reachable!("a disk error poisons the log");
         self.health = Health::Poisoned(cause);
         if !self.options.commit.is_durable_on_return() {
             if self.has_unwritten() {

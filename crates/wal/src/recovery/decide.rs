@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use samestep_provider_traits::assert_sometimes;
 use samestep_replay_traits::Index;
 
 use super::{Opening, SegmentBytes, SegmentFile, fresh};
@@ -58,6 +59,14 @@ pub(super) fn decide(mut opening: Opening) -> Result<(Log, RecoveryReport), Open
         Tail::Unexplained => TailFound::Unexplained,
     };
     let outcome = if recovered.is_clean() { OpenOutcome::Clean } else { OpenOutcome::Recovered };
+    assert_sometimes!(tail == TailFound::Torn, "recovery drops a torn write");
+    assert_sometimes!(discard.is_some(), "recovery discards an unfinished segment");
+    assert_sometimes!(meta_is_stale, "recovery finds a stale wal.meta");
+    assert_sometimes!(!removals.is_empty(), "recovery finishes a prune");
+    assert_sometimes!(
+        recovered.relocate_from < recovered.view.next_index(),
+        "recovery rewrites unproven records"
+    );
     let mut report = report(&opening, outcome, tail);
     report.dropped_bytes = recovered.nonzero_end.saturating_sub(recovered.end);
     report.rehomed_entries = recovered.view.next_index().get() - recovered.relocate_from.get();

@@ -2,6 +2,7 @@
 
 mod coverage;
 mod large;
+mod refusals;
 mod session;
 mod verdict;
 mod watches;
@@ -18,6 +19,7 @@ use samestep_sim::{SimContext, Test};
 pub(crate) use self::large::BYTES_MAX as VALUE_BYTES_MAX;
 use self::large::LargeValues;
 pub use self::large::padded;
+use self::refusals::Refusals;
 use self::session::{Attempt, Session};
 pub(crate) use self::watches::{Watch, watch};
 use crate::client::Fallible;
@@ -54,6 +56,7 @@ pub(crate) struct Driver<M: Model, C> {
     targets: RefCell<BTreeMap<CallId, Rc<str>>>,
     /// For each confirmed write, the number of calls that had begun before its answer.
     confirmed: RefCell<BTreeMap<CallId, usize>>,
+    refusals: RefCell<Refusals<M>>,
     /// The number of clients that have ended their work.
     finished: Cell<usize>,
 }
@@ -80,6 +83,7 @@ impl<M: Model, C: Connector<M>> Driver<M, C> {
             recording,
             targets: RefCell::default(),
             confirmed: RefCell::default(),
+            refusals: RefCell::new(Refusals::new()),
             finished: Cell::new(0),
         });
         let name = format!("{group}-{}", M::NAME);
@@ -103,7 +107,7 @@ impl<M: Model, C: Connector<M>> Driver<M, C> {
         let first = self.generator.borrow().first();
         let unavailable = self.call_each_server(&node, limit, &[first], || Ok(())).await?;
         unavailable.map_or(Ok(()), |why| {
-            Err(format!("the system is not ready after {limit:?}: {}", self.cause(why)).into())
+            Err(format!("the system is not ready after {limit:?}: {}", self.cause(&why)).into())
         })
     }
 
@@ -216,7 +220,7 @@ impl<M: Model, C: Connector<M>> Driver<M, C> {
             self.check(false)?;
             let failure =
                 if self.has_written() { "does not recover within" } else { "confirms no write, even in" };
-            return Err(format!("the system {failure} {limit:?} without faults: {}", self.cause(why)).into());
+            return Err(format!("the system {failure} {limit:?} without faults: {}", self.cause(&why)).into());
         }
         self.await_open_calls(&node).await?;
         self.cover_all_kinds(&node).await
@@ -237,12 +241,11 @@ impl<M: Model, C: Connector<M>> Driver<M, C> {
         Ok(())
     }
 
-    /// Adds the call that may be the reason for a failure.
-    fn cause(&self, failure: String) -> String {
-        match self.connector.open_call() {
-            Some(operation) => format!("{failure}; the call {operation:?} has not returned"),
-            None => failure,
-        }
+    /// Adds the calls that may be the reason for a failure.
+    fn cause(&self, failure: &str) -> String {
+        let open =
+            self.connector.open_call().map_or_default(|call| format!("; the call {call:?} has not returned"));
+        format!("{failure}{open}{}", self.refusals.borrow().describe())
     }
 
     fn has_written(&self) -> bool {

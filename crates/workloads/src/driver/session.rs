@@ -9,6 +9,7 @@ use samestep_sim::SimContext;
 
 use super::Driver;
 use super::large::is_large;
+use super::refusals::Refusal;
 use crate::client::Fallible;
 use crate::connector::{ConnectionError, Connector, mark_write};
 use crate::generators::Model;
@@ -85,16 +86,24 @@ impl<'a, M: Model, C: Connector<M>> Session<'a, M, C> {
         let call = driver.recording.borrow_mut().invoke(self.client, operation.clone());
         driver.targets.borrow_mut().insert(call, Rc::clone(server));
         let answer = self.with_timeout("no answer", C::call(connection, operation.clone())).await;
-        let (answer, connection) =
+        let ((answer, reason), connection) =
             answer.inspect_err(|_| driver.recording.borrow_mut().answer(call, Answer::Unknown))?;
         self.connection = Some((Rc::clone(server), connection));
         let attempt = match &answer {
             Answer::Done(outcome) => {
                 driver.generator.borrow_mut().handle_done(&operation, outcome);
                 self.note_success(server, &operation);
-                Attempt::Done { is_write: M::is_write(&operation, outcome) }
+                let is_write = M::is_write(&operation, outcome);
+                if is_write {
+                    driver.refusals.borrow_mut().handle_write(&operation);
+                }
+                Attempt::Done { is_write }
             }
-            Answer::Refused => Attempt::Refused,
+            Answer::Refused => {
+                let (time, server) = (self.node.time().now(), Rc::clone(server));
+                driver.refusals.borrow_mut().handle_refusal(Refusal { time, server, operation, reason });
+                Attempt::Refused
+            }
             Answer::Unknown => Attempt::Unknown("the adapter answered `Unknown`".to_owned()),
         };
         driver.recording.borrow_mut().answer(call, answer);

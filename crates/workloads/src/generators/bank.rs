@@ -23,6 +23,10 @@ impl Sealed for Bank {
         })
     }
 
+    fn keys(operation: &BankOperation) -> Vec<u64> {
+        if let BankOperation::Transfer { from, to, .. } = *operation { vec![from, to] } else { Vec::new() }
+    }
+
     fn generator(&self, test: &mut Test) -> Box<dyn Generator<Self>> {
         let total = self.total();
         assert!(total > 0, "the bank's total is {total}, but transfers need a total above 0");

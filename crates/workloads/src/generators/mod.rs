@@ -45,6 +45,11 @@ pub trait Sealed: Checker + Sized {
 
     fn kind(operation: &Self::Operation) -> Kind;
 
+    /// The keys that an operation uses. Empty if the model has only one object.
+    fn keys(_: &Self::Operation) -> Vec<u64> {
+        Vec::new()
+    }
+
     /// The value that an operation writes, for a model whose operations write at most one.
     const WRITTEN: Option<Written<Self::Operation>> = None;
 

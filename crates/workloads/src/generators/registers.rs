@@ -30,6 +30,10 @@ impl Sealed for Registers {
         }
     }
 
+    fn keys((key, _): &Operation) -> Vec<u64> {
+        vec![*key]
+    }
+
     fn new_value((_, operation): &mut Operation) -> Option<&mut u64> {
         if let RegisterOperation::Write(new) = operation { new.as_mut() } else { None }
     }

@@ -36,6 +36,10 @@ impl Sealed for Transactions {
             .find_map(|step| if let ListOperation::Append(_, value) = step { Some(value) } else { None })
     }
 
+    fn keys(steps: &Vec<ListOperation>) -> Vec<u64> {
+        steps.iter().map(|(ListOperation::Append(key, _) | ListOperation::Read(key))| *key).collect()
+    }
+
     fn generator(&self, test: &mut Test) -> Box<dyn Generator<Self>> {
         let reads = Reads::draw(test, [0.5, 0.3, 0.8]);
         Box::new(Lists { reads, keys: Keys::draw(test), values: Values::default(), last_written: 0 })

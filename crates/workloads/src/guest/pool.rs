@@ -12,6 +12,7 @@ use samestep_guest::Program;
 use samestep_oracle::Answer;
 
 use super::program::{Request, decode, encode};
+use crate::connector::Reply;
 use crate::generators::Model;
 
 /// An idle thread. If this is dropped, the thread returns to its pool.
@@ -19,12 +20,12 @@ pub(crate) struct Worker<M: Model>(Sender<Job<M>>);
 
 struct Job<M: Model> {
     operation: M::Operation,
-    reply: Sender<(Answer<M::Outcome>, Worker<M>)>,
+    reply: Sender<(Reply<M::Outcome>, Worker<M>)>,
 }
 
 impl<M: Model> Worker<M> {
     /// Performs `operation`. Fails if the program ends before it answers.
-    pub(super) async fn call(self, operation: M::Operation) -> Result<(Answer<M::Outcome>, Self), Canceled> {
+    pub(super) async fn call(self, operation: M::Operation) -> Result<(Reply<M::Outcome>, Self), Canceled> {
         let (reply, answer) = oneshot::channel();
         self.0.send(Job { operation, reply }).map_err(|_| Canceled)?;
         answer.await
@@ -90,7 +91,7 @@ impl<M: Model> Pool<M> {
             let (sender, next) = oneshot::channel();
             let finished = running.borrow_mut().remove(&thread).zip(answer);
             on_request(match &finished {
-                Some((job, Answer::Done(outcome))) => Some((&job.operation, outcome)),
+                Some((job, (Answer::Done(outcome), _))) => Some((&job.operation, outcome)),
                 _ => None,
             });
             // If no client waits for an answer, this drops the sender, so that `next_job` offers the thread.

@@ -6,16 +6,15 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::{env, process, thread};
 
 use samestep_guest::request;
-use samestep_oracle::Answer;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::client::Client;
-use crate::connector::with_sources;
+use crate::client::{Client, take_reason};
+use crate::connector::{Reply, with_sources};
 use crate::generators::Model;
 
 /// A thread's number, and the answer to its last operation. The response is the next operation, or `None` to stop.
-pub(super) type Request<T> = (usize, Option<Answer<T>>);
+pub(super) type Request<T> = (usize, Option<Reply<T>>);
 
 /// The exit code after an error of the adapter, which is the last line of standard error. It is `EX_TEMPFAIL`.
 pub(super) const ADAPTER_ERROR_CODE: u8 = 75;
@@ -46,7 +45,8 @@ fn open<M: Model, C: Client<M>>() -> C {
 fn serve<M: Model, C: Client<M>>(thread: usize, mut client: C) {
     let mut message: Request<M::Outcome> = (thread, None);
     while let Some(operation) = decode(&request(&encode(&message))) {
-        message = (thread, Some(client.call(operation).unwrap_or_else(|error| exit(&*error))));
+        let answer = client.call(operation).unwrap_or_else(|error| exit(&*error));
+        message = (thread, Some((answer, take_reason())));
     }
 }
 

@@ -4,14 +4,13 @@ use std::future::pending;
 use std::marker::PhantomData;
 
 use samestep_guest::{Program, RunError};
-use samestep_oracle::Answer;
 use samestep_provider_traits::{JoinHandle, TaskProvider};
 use samestep_sim::{SimContext, SimJoinHandle};
 
 use super::pool::{Pool, Worker};
 use super::{Configure, adapter_error, program};
 use crate::client::Client;
-use crate::connector::{ConnectionError, Connector, with_sources};
+use crate::connector::{ConnectionError, Connector, Reply, with_sources};
 use crate::generators::Model;
 
 pub(crate) struct Remote<C> {
@@ -37,7 +36,7 @@ impl<M: Model, C: Client<M>> Connector<M> for Remote<C> {
     async fn call(
         (process, worker): Self::Connection,
         operation: M::Operation,
-    ) -> Result<(Answer<M::Outcome>, Self::Connection), ConnectionError> {
+    ) -> Result<(Reply<M::Outcome>, Self::Connection), ConnectionError> {
         match worker.call(operation).await {
             Ok((answer, worker)) => Ok((answer, (process, worker))),
             Err(_) => Err(process.end().await),

@@ -4,13 +4,12 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use samestep_guest::Program;
-use samestep_oracle::Answer;
 use samestep_sim::SimContext;
 
 use super::pool::{Pool, Worker};
 use super::{Configure, adapter_error, program};
 use crate::client::{Client, Fallible};
-use crate::connector::{ConnectionError, Connector, mark_write, with_sources};
+use crate::connector::{ConnectionError, Connector, Reply, mark_write, with_sources};
 use crate::generators::Model;
 
 pub(crate) struct Store<M: Model> {
@@ -82,7 +81,7 @@ impl<M: Model> Connector<M> for Rc<Store<M>> {
     async fn call(
         worker: Worker<M>,
         operation: M::Operation,
-    ) -> Result<(Answer<M::Outcome>, Worker<M>), ConnectionError> {
+    ) -> Result<(Reply<M::Outcome>, Worker<M>), ConnectionError> {
         worker
             .call(operation)
             .await

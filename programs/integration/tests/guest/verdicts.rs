@@ -280,3 +280,19 @@ fn a_server_that_never_answers_is_named() {
     });
     assert_report(&report, false, &[":80 had not answered"]);
 }
+
+#[test]
+fn buggify_fires_in_a_function_and_its_knob_keeps_its_value() {
+    require!(support());
+    let program = || {
+        let knob = || samestep_sim::buggify_knob!(100_u32, 5..7);
+        assert!((5..7).contains(&knob()) && knob() == knob());
+        assert!(!samestep_sim::buggify_with_prob!(0.0));
+        assert!(!samestep_sim::buggify!("short batch"), "it has fired");
+    };
+    let report = search(1).report(|test| {
+        test.client("client", move |node| samestep_guest::run(node.providers(), program as fn()));
+        test.chaos(Chaos::none().buggify(1.0, 1.0));
+    });
+    assert_report(&report, false, &["it has fired", "buggify \"short batch\" at"]);
+}

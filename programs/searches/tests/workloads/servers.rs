@@ -8,8 +8,10 @@ use std::time::Duration;
 use samestep_provider_traits::{TaskProvider, TcpListener, TcpStream};
 use samestep_sim::{Chaos, SimContext, SimTcpStream, Test};
 use samestep_test_support::require;
-use samestep_workloads::oracle::{Answer, Log, LogOperation, LogOutcome};
-use samestep_workloads::{Client, Fallible, Workload};
+use samestep_workloads::oracle::{
+    Answer, Log, LogOperation, LogOutcome, RegisterOperation, RegisterOutcome, Registers,
+};
+use samestep_workloads::{AsyncClient, Client, Fallible, Workload};
 
 use crate::{assert_finds, assert_passes, guest_support};
 
@@ -122,3 +124,60 @@ fn mistakes_in_the_adapter_are_named() {
 
 /// The server never answers this append.
 const IGNORED_RECORD: u64 = 5;
+
+/// Refuses each append.
+struct Locked(u64);
+
+impl Client<Log> for Locked {
+    fn open(_: &str) -> Fallible<Self> {
+        Ok(Self(0))
+    }
+
+    fn call(&mut self, operation: LogOperation) -> Fallible<Answer<LogOutcome>> {
+        self.0 += 1;
+        Ok(match operation {
+            LogOperation::Append(_) => samestep_workloads::refused(format!("lock {} is held", self.0)),
+            LogOperation::Read { .. } => Answer::Done(LogOutcome::Records(Vec::new())),
+        })
+    }
+}
+
+/// Refuses each write.
+struct LockedKeys;
+
+impl AsyncClient<Registers> for LockedKeys {
+    async fn open(_: &SimContext, _: &str) -> Fallible<Self> {
+        Ok(Self)
+    }
+
+    async fn call(
+        &mut self,
+        (key, operation): (u64, RegisterOperation<u64>),
+    ) -> Fallible<Answer<RegisterOutcome<u64>>> {
+        Ok(match operation {
+            RegisterOperation::Read => Answer::Done(RegisterOutcome::Value(None)),
+            _ => samestep_workloads::refused(format!("key {key} is locked")),
+        })
+    }
+}
+
+#[test]
+fn an_outage_names_the_refused_call_its_key_and_the_reason() {
+    let idle = |test: &mut Test| {
+        test.node("db", 1, |node| async move { Ok(node.shutdown().requested().await) });
+    };
+    let failure = assert_finds(1, "\n    the last refused call: (", |test| {
+        idle(test);
+        Workload::new(Registers::new()).on_servers_async::<LockedKeys>(test, "db");
+    });
+    let (_, first) = failure.split_once("the first refusal of key ").expect(&failure);
+    let key = first.split(' ').next().unwrap();
+    assert!(first.ends_with(&format!("because \"key {key} is locked\"")), "{failure}");
+
+    require!(guest_support());
+    let failure = assert_finds(1, "the last refused call: Append(", |test| {
+        idle(test);
+        Workload::new(Log::new()).on_servers::<Locked>(test, "db");
+    });
+    assert!(failure.contains(", because \"lock "), "{failure}");
+}

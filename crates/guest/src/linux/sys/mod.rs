@@ -46,5 +46,6 @@ pub(crate) use entry::{Entry, address_of, offset_of};
 pub(crate) use executable::SIGNAL_EXIT_CODES;
 pub(crate) use functions::requests::ask_test;
 pub(crate) use image::layout;
+pub(crate) use machine::counters::{add_to_own_llvm_counters, is_own_binary_instrumented};
 pub(crate) use machine::shortage::Shortage;
 pub(crate) use server::{REQUEST_BYTES, Request, SERVER_ARGUMENT, SERVER_VARIABLE, check_dispatch};

@@ -6,8 +6,8 @@ use serde_json::value::RawValue;
 
 use super::catalog::declare;
 use super::json::brief;
-use crate::assertions::macros::check;
-use crate::assertions::site::SiteKind;
+use crate::assertions::SiteKind;
+use crate::assertions::record::check;
 
 #[derive(Deserialize)]
 pub(super) struct Assertion<'a> {
@@ -52,7 +52,7 @@ pub(super) fn apply(assertion: &Assertion<'_>) -> Result<(), String> {
     let location = assertion.location.as_ref();
     let file = location.and_then(|it| it.file.as_deref()).unwrap_or("(unknown file)");
     let line = location.and_then(|it| it.begin_line?.try_into().ok()).unwrap_or(0);
-    let site = declare(id.unwrap_or(name), kind, name, file, line)?;
+    let site = declare(id.unwrap_or(name), kind, name, (file, line), false)?;
     if assertion.hit {
         let details = assertion.details.map(RawValue::get).filter(|details| *details != "{}");
         check(site, holds.ok_or("the assertion needs a `condition`")?, || brief(details.unwrap_or_default()));

@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::json::{brief, shortened};
 use crate::assertions::current;
-use crate::assertions::site::{Site, SiteKind};
+use crate::assertions::{Site, SiteKind};
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
@@ -16,6 +16,7 @@ pub(super) struct Key {
     pub(super) name: String,
     pub(super) file: String,
     pub(super) line: u32,
+    pub(super) is_of_dependency: bool,
 }
 
 /// Adds a check to the catalog of the run. Sites with the same `id` and kind are one check.
@@ -23,11 +24,17 @@ pub(super) fn declare(
     id: &str,
     kind: SiteKind,
     name: &str,
-    file: &str,
-    line: u32,
+    (file, line): (&str, u32),
+    is_of_dependency: bool,
 ) -> Result<&'static Site, String> {
-    let site =
-        intern(Key { id: xxh3_64(id.as_bytes()), kind, name: shortened(name), file: brief(file), line });
+    let site = intern(Key {
+        id: xxh3_64(id.as_bytes()),
+        kind,
+        name: shortened(name),
+        file: brief(file),
+        line,
+        is_of_dependency,
+    });
     let count = current::with(|checks| {
         checks.tally(site);
         checks.external_count()
@@ -47,7 +54,7 @@ pub(super) fn intern(key: Key) -> &'static Site {
         return site;
     }
     let key: &Key = Box::leak(Box::new(key));
-    let site = Site::new(key.kind, &key.name, "", (&key.file, key.line, 0)).with_external_id(key.id);
+    let site = Site::of_executable(key.id, key.kind, &key.name, (&key.file, key.line), key.is_of_dependency);
     sites.entry(key).or_insert(Box::leak(Box::new(site)))
 }
 

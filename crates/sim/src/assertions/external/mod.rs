@@ -14,11 +14,11 @@ use samestep_provider_traits::simulator::MESSAGE_BYTES_MAX;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::assertions::link;
-use crate::assertions::macros::fail;
 use crate::assertions::progress::mark_progress;
+use crate::assertions::record::fail;
 use crate::world::{WorldState, enter, registry};
 use json::{brief, parse, quote_non_finite, shortened};
+pub(crate) use own::decide_buggify;
 
 /// Waits until any process of the run has called `setup_complete` of an Antithesis SDK. Any task can await this.
 ///
@@ -62,8 +62,8 @@ fn apply_object(text: &str) -> Result<(), String> {
             "antithesis_error" | "antithesis_warning" => {
                 warn(&key, &format!("an SDK warns: {}", brief(value.get())));
             }
-            link::CHECK => own::apply(parse(value)?)?,
-            link::PROGRESS => mark_progress(&parse::<String>(value)?),
+            "samestep_check" => parse::<own::Message>(value)?.apply()?,
+            "samestep_progress" => mark_progress(&parse::<String>(value)?),
             _ if key.starts_with("antithesis_") => {
                 let key = shortened(&key);
                 warn(&key, &format!("the message {key:?} is unknown, and has no effect: check its spelling"));

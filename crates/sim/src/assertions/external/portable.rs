@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{Key, intern};
+use super::own::KINDS;
 use crate::assertions::checks::Checks;
-use crate::assertions::link::KINDS;
-use crate::assertions::site::{Site, sites};
 use crate::assertions::tally::{AssertionStats, Tally};
+use crate::assertions::{Site, sites};
 
 /// The statistics of each site. The failures are left out, because only the report of a repeated run shows them.
 #[derive(Serialize, Deserialize)]
@@ -17,7 +17,7 @@ enum PortableSite {
     /// An index into [`sites`].
     Own(usize),
     /// `kind` is an index into [`KINDS`].
-    External { id: u64, kind: usize, name: String, file: String, line: u32 },
+    External { id: u64, kind: usize, name: String, file: String, line: u32, is_of_dependency: bool },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -58,7 +58,7 @@ impl PortableChecks {
 
 impl PortableSite {
     fn of(site: &'static Site) -> Self {
-        let Some(id) = site.external_id else { return Self::Own(site.index()) };
+        let Some(id) = site.external_id() else { return Self::Own(site.index()) };
         let kind = KINDS
             .iter()
             .position(|kind| *kind == site.kind())
@@ -69,14 +69,15 @@ impl PortableSite {
             name: site.name().to_owned(),
             file: site.file().to_owned(),
             line: site.line(),
+            is_of_dependency: site.is_of_dependency(),
         }
     }
 
     fn find(self) -> &'static Site {
         match self {
             Self::Own(index) => sites()[index],
-            Self::External { id, kind, name, file, line } => {
-                intern(Key { id, kind: KINDS[kind], name, file, line })
+            Self::External { id, kind, name, file, line, is_of_dependency } => {
+                intern(Key { id, kind: KINDS[kind], name, file, line, is_of_dependency })
             }
         }
     }

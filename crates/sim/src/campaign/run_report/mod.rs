@@ -6,6 +6,8 @@ mod tests;
 
 use std::fmt::Write as _;
 
+use samestep_coverage::Ranking;
+
 use crate::campaign::FailedRun;
 use crate::campaign::determinism::sources;
 use crate::campaign::environment::{Environment, TestName};
@@ -25,6 +27,7 @@ pub(super) fn run_text(
     test: &TestName,
     scenario: &dyn Scenario,
     run: &FailedRun,
+    ranking: Option<&Ranking>,
     directory: Option<&FailureDirectory>,
 ) -> String {
     let finish = |parts: Parts, explanation: &Explanation<'_>| {
@@ -40,7 +43,7 @@ pub(super) fn run_text(
         }
         output
     };
-    explain(scenario, run, |_, _| {}, finish)
+    explain(scenario, run, ranking, |_, _| {}, finish)
 }
 
 /// Repeats a run that failed in a search, and calls `finish` with its text and its explanation. If the repetition is
@@ -48,6 +51,7 @@ pub(super) fn run_text(
 pub(crate) fn explain<R>(
     scenario: &dyn Scenario,
     run: &FailedRun,
+    ranking: Option<&Ranking>,
     annotate: impl FnOnce(&Request, &mut Outcome),
     finish: impl FnOnce(Parts, &Explanation<'_>) -> R,
 ) -> R {
@@ -77,10 +81,12 @@ pub(crate) fn explain<R>(
     };
     let mut explanation = Explanation::new(&outcome, failures);
     explanation.ends_early = ends_early;
+    explanation.set_ranking(ranking);
     let again = |keep| scenario.run(&Request { keep, ..request.clone() });
     let wants_lines = !is_partial && !run.awaits_shrinking && is_worth_source_lines(&outcome);
     let mut body = explanation.text(wants_lines.then_some(&again));
     let _ = writeln!(body, "  ended at {}, event {}", outcome.report.ended_at, outcome.report.events);
+    body += &explanation.ranking_text();
     let disk_model = disk_model_text(scenario, &run.replay, &outcome, run.shrunk.is_some() && !is_partial);
     finish(Parts { caveat, body, disk_model }, &explanation)
 }
@@ -183,7 +189,8 @@ pub(crate) fn request_with_events(replay: &Replay) -> Request {
     Request { keeps_tape: true, keep: Keep::Last(EVENTS_KEPT_MAX), ..replay.request() }
 }
 
-const LONG_LINE: &str = "  that command has the unshrunk run. The shrunk line is too long for one, and is in the regression file\n";
+const LONG_LINE: &str =
+    "  that command has the unshrunk run. The shrunk line is too long for one, and is in `report.json`\n";
 /// A run with more events keeps only the last ones when it is explained. All of them could use up the memory.
 const EVENTS_KEPT_MAX: usize = 10_000_000;
 /// How often a run of a search is repeated to locate a difference that its hash has shown.

@@ -58,6 +58,7 @@ fn requests(
         number: None,
         awaits_shrinking: false,
         found: Replay::of_seed(0),
+        found_facts: None,
         is_abandoned: false,
         is_saved: false,
         rank: Rank::Ordinary,
@@ -87,7 +88,7 @@ fn requests(
 }
 
 fn report(scenario: &dyn Scenario, run: &FailedRun) -> String {
-    run_text(&TestName::current(), scenario, run, None)
+    run_text(&TestName::current(), scenario, run, None, None)
 }
 
 #[test]

@@ -176,7 +176,7 @@ impl Campaign<'_> {
             self.save_rate(index, file, false);
             let run = &self.report.failed[index];
             if run.facts.as_ref().is_some_and(|facts| !facts.beside.is_empty()) {
-                self.save_change(index, file, &run.replay.clone());
+                self.save_change(index, file, &run.regression().replay);
             }
         }
     }
@@ -188,7 +188,7 @@ impl Campaign<'_> {
             && rate.map(|it| it.runs) > facts.similar.map(|it| it.runs)
         {
             facts.similar = rate;
-            let replay = run.replay.clone();
+            let replay = run.regression().replay;
             self.save_change(index, file, &replay);
         }
     }
@@ -196,7 +196,7 @@ impl Campaign<'_> {
     /// Saves the failed run at `index`, whose line in the regression `file` was `before`.
     fn save_change(&mut self, index: usize, file: Option<&Path>, before: &Replay) {
         if let Some(path) = file
-            && let Err(error) = regressions::replace(path, before, &self.report.failed[index].saved())
+            && let Err(error) = regressions::replace(path, before, &self.report.failed[index].regression())
         {
             self.note_of_file(path, &error);
         }

@@ -23,6 +23,8 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use samestep_coverage::{Ending, Totals};
+
 use crate::assertions::all_sometimes_reached;
 use crate::campaign::fresh_process::FreshProcess;
 use crate::campaign::parallel::{run_in_order, run_with_tail};
@@ -41,7 +43,7 @@ use crate::campaign::verdict::KnownCause;
 use crate::campaign::{CampaignPlan, CampaignReport, FailedRun, IterationControl, OtherTest, SeedReport};
 use crate::failure::Failure;
 use crate::failure::diagnostics::WARNINGS_MAX;
-use crate::failure::known::Known;
+use crate::failure::known::{Known, warning_of_two_panics};
 use crate::failure::limit::is_stop_requested;
 use crate::failure::note::NoteKind;
 use crate::failure::stuck::with_watch;
@@ -106,6 +108,7 @@ pub(crate) fn run_after(
         shard: prelude.as_ref().map_or((1, 1), |prelude| prelude.shard),
         cpu_time: Duration::ZERO,
         causes: Causes::default(),
+        code: Totals::default(),
         plan_sleeps: BTreeMap::new(),
         fixes: saved::Fixes::new(prelude.as_ref().map(|it| &it.without_faults)),
         schedule: prelude.as_ref().map_or_else(
@@ -118,6 +121,7 @@ pub(crate) fn run_after(
         let _is_stopped = campaign.run_all(prelude);
         campaign.explain_first_start_failures();
         campaign.complete_rates();
+        campaign.report_code();
     });
     for (site, _) in
         campaign.plan_sleeps.iter().filter(|(_, is_excused)| !**is_excused && plan.only.is_none())
@@ -152,6 +156,7 @@ struct Campaign<'a> {
     /// The CPU time of the runs so far, without shrinking.
     cpu_time: Duration,
     causes: Causes,
+    code: Totals,
     /// The sum of `Diagnostics::plan_sleeps` over all runs.
     plan_sleeps: BTreeMap<String, bool>,
     fixes: saved::Fixes,
@@ -192,6 +197,7 @@ impl Campaign<'_> {
             self.report.warnings.entry(cause).or_insert(message);
         }
         if outcome.failure().is_none() && outcome.report.diagnostics.known.failures().next().is_none() {
+            self.code.add(&outcome.counts, Ending::Passed, false);
             return ControlFlow::Continue(());
         }
         self.take(outcome, Cost::default(), &Replay::without_faults(), false)
@@ -444,6 +450,7 @@ impl Campaign<'_> {
             self.report.work.add(&outcome);
         }
         self.report.tally.add(&outcome);
+        self.count_code(&outcome);
         let Outcome { report, checks, config, families_on, notes, summary, .. } = outcome;
         if let Some(summary) = summary.filter(|_| self.plan.only.is_none()) {
             self.take_evidence(summary.evidence);
@@ -497,6 +504,7 @@ impl Campaign<'_> {
             label: report.label,
             shrunk: None,
             found: replay.clone(),
+            found_facts: facts.clone(),
             replay,
             hash: report.hash,
             inputs,
@@ -524,7 +532,12 @@ impl Campaign<'_> {
             let new = || KnownCause { text: text.clone(), runs: 0, message: None };
             let cause = self.report.known.entry(text.clone()).or_insert_with(new);
             cause.runs += usize::from(failure.is_some());
-            cause.message = cause.message.take().or_else(|| failure.as_ref().map(ToString::to_string));
+            let Some(message) = failure.as_ref().map(ToString::to_string) else { continue };
+            if let Some(warning) =
+                warning_of_two_panics(text, cause.message.get_or_insert(message.clone()), &message)
+            {
+                self.report.warnings.entry(format!("two panics of {text}")).or_insert(warning);
+            }
         }
     }
 

@@ -1,5 +1,7 @@
 //! Counts the runs of a search by their strategies, and by the faults that have acted.
 
+mod code_coverage;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use samestep_coverage::{Ranking, Summary};
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -57,6 +58,10 @@ pub struct Findings {
     pub configuration: u64,
     /// As [`Tally::files`], for the run without faults. All shards make that run.
     pub files_without_faults: BTreeSet<String>,
+    /// The coverage of the executables that samestep-cover has built.
+    pub code_coverage: Option<Summary>,
+    /// The file with that coverage.
+    pub lcov: Option<PathBuf>,
     /// The counters.
     pub tally: Tally,
 }
@@ -76,8 +81,10 @@ pub struct Cause {
     pub first_run: usize,
     /// Number of faults in its story.
     pub faults: usize,
-    /// Whether the search has added it to the regression file.
-    pub is_added: bool,
+    /// The line that the search has added to the regression file.
+    pub regression: Option<String>,
+    /// The code that is correlated with it.
+    pub ranking: Option<Ranking>,
 }
 
 impl Cause {
@@ -92,7 +99,8 @@ impl Cause {
             id: xxh3_64(cause.as_bytes()),
             first_run,
             faults: 0,
-            is_added: false,
+            regression: None,
+            ranking: report.rankings.get(cause).cloned(),
         }
     }
 }
@@ -110,6 +118,8 @@ pub(super) struct Kept {
     directory: Option<PathBuf>,
     /// The replay line of the run whose story, logs and timeline are there.
     explained: Option<String>,
+    /// Whether those files have the ranking, which is known only at the end.
+    is_ranked: bool,
     story: String,
     body: String,
     written: (String, Option<String>),
@@ -126,23 +136,32 @@ impl Keeper<'_> {
         let proposes_entries = report.kind == TestKind::Services;
         let mut causes = Vec::new();
         for run in report.failed.iter().filter(|run| run.is_first) {
-            let known_entry = entry_for(&run.failures[0], &run.label, &run.cause, &headlines[&run.cause])
-                .filter(|_| proposes_entries);
+            let others = headlines.iter().filter(|(cause, _)| ***cause != run.cause).take(RIVALS_MAX);
+            let rivals: Vec<&String> = others.map(|(_, lines)| &lines[0]).collect();
+            let known_entry =
+                entry_for(&run.failures[0], &run.label, &run.cause, &headlines[&run.cause], &rivals)
+                    .filter(|_| proposes_entries);
             let mut explained = ExplainedRun::new(Some(run.failure()), run.line());
             explained.saved = Some(run.saved().to_string());
             let is_shown = causes.len() < CAUSES_SHOWN_MAX;
             if is_shown {
-                self.write(run, &mut explained, known_entry.as_deref(), scenario);
+                let ranking = report.rankings.get(&run.cause);
+                self.write(run, &mut explained, known_entry.as_deref(), ranking, scenario);
             }
             let faults = run.facts.as_ref().map_or(0, |facts| facts.faults);
-            let is_added = !run.is_saved && is_shown;
-            causes.push(Cause { known_entry, faults, is_added, ..Cause::new(explained, &run.cause, report) });
+            let regression = (!run.is_saved && is_shown).then(|| run.regression().to_string());
+            causes.push(Cause {
+                known_entry,
+                faults,
+                regression,
+                ..Cause::new(explained, &run.cause, report)
+            });
         }
         for (cause, test) in
             report.other_tests.iter().filter(|(it, _)| proposes_entries && !report.causes.contains_key(*it))
         {
             let run = ExplainedRun::new(Some(&test.failure), test.replay.to_string());
-            let known_entry = entry_for(&test.failure, &test.label, cause, &[]);
+            let known_entry = entry_for(&test.failure, &test.label, cause, &[], &[]);
             causes.push(Cause { known_entry, ..Cause::new(run, cause, report) });
         }
         let reach = reach(report, "--runs or --time").filter(|_| report.failed.is_empty());
@@ -157,20 +176,30 @@ impl Keeper<'_> {
         run: &FailedRun,
         to: &mut ExplainedRun,
         entry: Option<&str>,
+        ranking: Option<&Ranking>,
         scenario: Option<&dyn Scenario>,
     ) {
         let (kept, command) =
             (self.causes.entry(run.cause.clone()).or_default(), self.output.command(&to.line));
         let mut files = Vec::new();
-        if let Some(scenario) = scenario.filter(|_| kept.explained.as_ref() != Some(&to.line)) {
+        let is_current = kept.explained.as_ref() == Some(&to.line) && kept.is_ranked == ranking.is_some();
+        if let Some(scenario) = scenario.filter(|_| !is_current) {
             explain(
                 scenario,
                 run,
+                ranking,
                 |request, outcome| add_stacks(scenario, request, outcome),
                 |parts, explanation| {
                     if !explanation.ends_early {
                         kept.explained = Some(to.line.clone());
-                        kept.story = [parts.caveat, &explanation.brief(), &parts.disk_model].concat();
+                        kept.is_ranked = ranking.is_some();
+                        kept.story = [
+                            parts.caveat,
+                            &explanation.brief(),
+                            &explanation.ranking_text(),
+                            &parts.disk_model,
+                        ]
+                        .concat();
                         kept.body = parts.whole() + &explanation.appendix();
                         files = explanation.attachments(&to.line, &command);
                     }
@@ -221,11 +250,14 @@ impl Findings {
             evidence: report.whole_evidence().unwrap_or_default(),
             properties: report.properties(),
             tally: report.tally.clone(),
+            code_coverage: report.code_coverage.clone(),
             ..Self::default()
         }
     }
 }
 
+/// Keeps the time to propose entries linear in the number of causes.
+const RIVALS_MAX: usize = 100;
 const NO_STORY: &str =
     "  the search ended before it wrote the story: replay the run for its faults and logs\n";
 const EARLIER_STORY: &str =

@@ -65,6 +65,7 @@ impl Job {
             disk_model: None,
             disk_salt: _,
             is_baseline: false,
+            finishes_baseline: _,
             is_survey: _,
             keeps_tape: _,
             keeps_disks: false,

@@ -250,7 +250,8 @@ impl Search {
                 evidence.signalled.extend(signalled);
             }
             let (is_stopped, abandoned) = (is_stop_requested(), scenario.end_search());
-            Ok(findings(&report, true).with_abandoned(abandoned, is_stopped))
+            let lcov = report.write_coverage(Some(&output.directory));
+            Ok(Findings { lcov, ..findings(&report, true) }.with_abandoned(abandoned, is_stopped))
         })
     }
 

@@ -73,7 +73,7 @@ impl WorldState {
 
 /// A further line for the message of a Rust test, with the call that accepts this failure.
 pub(crate) fn advice_on(record: &Record) -> String {
-    let entry = entry_for(&record.failure.masked(), &record.label, "", &[]).unwrap_or_default();
+    let entry = entry_for(&record.failure.masked(), &record.label, "", &[], &[]).unwrap_or_default();
     format!("\n    If that is intended, accept this cause with `test.known({entry:?})`")
 }
 

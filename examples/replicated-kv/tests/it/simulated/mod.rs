@@ -16,7 +16,9 @@ use samestep_replica::{Error, Options, Replica, Watch, WatchError};
 use samestep_replicated_kv::machine::ALL_KEYS;
 use samestep_replicated_kv::operation::{Action, decode};
 use samestep_replicated_kv::server;
-use samestep_sim::{Chaos, Check, FaultFamily, SimContext, SimProviders, Test, assert_sometimes};
+use samestep_sim::{
+    Chaos, Check, CheckReport, FaultFamily, SimContext, SimProviders, Test, assert_sometimes,
+};
 use samestep_test_support::size;
 use samestep_workloads::oracle::{Answer, RegisterOperation, RegisterOutcome, Registers};
 use samestep_workloads::{AsyncClient, Fallible, Watcher, Workload};
@@ -25,7 +27,9 @@ use self::connection::{Connection, insist};
 
 #[test]
 fn the_store_survives_a_datacenter() {
-    search(Check::new(), Chaos::datacenter().with_old_disks());
+    let report = search(Check::new(), Chaos::datacenter().with_old_disks());
+    let rare = report.assertions_of("samestep-replica");
+    assert!(!rare.is_empty() && rare.values().all(|stats| stats.successes > 0), "{rare:?}");
 }
 
 #[test]
@@ -36,13 +40,14 @@ fn the_store_survives_bad_disks() {
     search(Check::new().seeds(size(32, 128)), chaos);
 }
 
-fn search(check: Check, chaos: Chaos) {
+fn search(check: Check, chaos: Chaos) -> CheckReport {
     let chaos = chaos.for_secs(FAULT_SECS);
     let report = check.without_regressions().report(|test| define(test, chaos.clone()));
     println!("{}", report.text());
     assert!(report.is_ok());
     let assertions = report.assertions();
     assert!(assertions.len() == 10 && assertions.values().all(|stats| stats.successes > 0), "{assertions:?}");
+    report
 }
 
 fn define(test: &mut Test, chaos: Chaos) {

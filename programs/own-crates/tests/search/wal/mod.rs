@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use programs_common::Fallible;
-use samestep_sim::{Chaos, FaultFamily, Test};
+use samestep_sim::{Chaos, Check, FaultFamily, Test};
 use samestep_wal::{CommitPolicy, Index, LogId, NewRecord, OpenError, Options, StateRecord, Wal};
 
 use crate::store::{self, DISK_FAILED, id_of, payload, random, report, start_number, variant};
@@ -17,7 +17,11 @@ use crate::store::{self, DISK_FAILED, id_of, payload, random, report, start_numb
 #[test]
 fn durable_records_survive_in_order() {
     programs_support::require_guests!();
-    crate::search(32, |test| define(test, serve));
+    let report = Check::new().seeds(64).without_regressions().report(|test| define(test, serve));
+    println!("{}", report.text());
+    assert!(report.is_ok());
+    let rare = report.assertions_of("samestep-wal");
+    assert!(!rare.is_empty() && rare.values().all(|stats| stats.successes > 0), "{rare:?}");
 }
 
 fn define(test: &mut Test, main: fn() -> Fallible) {

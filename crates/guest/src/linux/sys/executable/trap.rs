@@ -15,7 +15,7 @@ use crate::linux::process::{current, delays, with_kernel};
 use crate::linux::sys::calls::{self, SignalInfo};
 use crate::linux::sys::dispatch::{self, WATCHDOG_MASK};
 use crate::linux::sys::machine::context::{self, Context, UserContext};
-use crate::linux::sys::machine::{cpu, fibers, memory, vdso};
+use crate::linux::sys::machine::{counters, cpu, fibers, memory, vdso};
 use crate::linux::sys::registers::Interrupted;
 use crate::linux::sys::{instructions, sites};
 
@@ -122,6 +122,7 @@ extern "C" fn handle(signal: i32, info: &SignalInfo, user: &UserContext, thread_
     // The timer and its steps come at moments that differ between runs, so they must have no effect.
     if signal != libc::SIGPROF && !is_step {
         dispatch::in_kernel_without_call(charge_clock_reads);
+        dispatch::in_kernel_without_call(counters::flush);
     }
     match signal {
         libc::SIGSYS => dispatch::in_kernel(|| {

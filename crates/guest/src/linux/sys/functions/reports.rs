@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::{panic, thread};
 
-use samestep_provider_traits::simulator::FalseCheck;
+use samestep_provider_traits::assertions::FalseCheck;
 
 use crate::linux::process;
 use crate::linux::sys::dispatch::{in_kernel, is_in_program};
@@ -55,10 +55,11 @@ pub(in crate::linux::sys) fn forward_check(bytes: &[u8]) {
 }
 
 /// Takes a check that has failed, if no simulator takes the program's checks.
-pub(in crate::linux::sys) fn report_false_check(FalseCheck { name, detail, file, line }: FalseCheck<'_>) {
+pub(in crate::linux::sys) fn report_false_check(FalseCheck { site, detail }: FalseCheck<'_>) {
     if is_in_program() {
         in_kernel(|| {
             let (_, thread) = caller();
+            let (name, file, line) = (site.name(), site.file(), site.line());
             let separator = if detail.is_empty() { "" } else { ": " };
             let message = format!("the check {name:?} is false{separator}{detail}");
             process::report(Report::FalseCheck { thread, location: format!("{file}:{line}"), message });

@@ -5,6 +5,7 @@
 //! They share their descriptors too. No static of the kernel may own heap memory, because a fork copies it.
 
 pub(super) mod context;
+pub(super) mod counters;
 pub(super) mod cpu;
 pub(super) mod fibers;
 pub(super) mod hosts;

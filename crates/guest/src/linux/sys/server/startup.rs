@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::sync::atomic::Ordering;
 use std::{env, ptr, thread};
 
-use samestep_provider_traits::simulator;
+use samestep_provider_traits::assertions;
 
 use crate::linux::kernel::STACK_BYTES;
 use crate::linux::link::{Link, PipeEnds};
@@ -14,6 +14,7 @@ use crate::linux::patch::Group;
 use crate::linux::process::{self, Machine, Threads};
 use crate::linux::sys::entry::{Entry, address_of};
 use crate::linux::sys::functions::{reports, threads};
+use crate::linux::sys::machine::counters;
 use crate::linux::sys::{
     auxv, calls, dispatch, executable, functions, heap, machine, sites, stack, watchdog,
 };
@@ -27,7 +28,12 @@ unsafe extern "C" {
 }
 
 /// Runs a program in this process. The node kills the process when the program has ended.
-pub(super) fn run(ends: PipeEnds, table: Option<OwnedFd>, constructors: &'static [Constructor]) -> ! {
+pub(super) fn run(
+    ends: PipeEnds,
+    counters_file: Option<OwnedFd>,
+    table: Option<OwnedFd>,
+    constructors: &'static [Constructor],
+) -> ! {
     // SAFETY: asks Linux for a signal when the server ends.
     unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
     // Otherwise the process would block the signals that the test process blocks.
@@ -39,7 +45,11 @@ pub(super) fn run(ends: PipeEnds, table: Option<OwnedFd>, constructors: &'static
     let Ok(start) = link.receive::<Start>() else { std::process::exit(1) };
     machine::PERSONALITY.get_or_init(|| start.node.personality);
     calls::TRACES.store(start.traces_calls, Ordering::Relaxed);
+    if let Some(file) = counters_file {
+        counters::map(&file);
+    }
     let Code::Function { entry, forward_checks } = start.code else { executable::run(link, &start, table) };
+    counters::attach_function();
     replace_environment(&start.environment);
     heap::reserve(libc::MAP_PRIVATE);
     functions::install();
@@ -52,7 +62,7 @@ pub(super) fn run(ends: PipeEnds, table: Option<OwnedFd>, constructors: &'static
         let forward = unsafe { std::mem::transmute::<usize, fn(fn(&[u8]))>(address_of(offset)) };
         forward(reports::forward_check);
     } else {
-        simulator::receive_false_checks(reports::report_false_check);
+        assertions::receive_false_checks(reports::report_false_check);
     }
     let machine = Machine {
         threads: Threads::Native { exists: calls::thread_exists, handle_signal: dispatch::handle_signal },

@@ -20,7 +20,7 @@ use crate::linux::sys::calls::fs::{contents, open, root, sdk};
 use crate::linux::sys::calls::signals::{SIGSEGV, crash};
 use crate::linux::sys::calls::waiting::{OnSignal, wait};
 use crate::linux::sys::calls::{errno, memory, require_executable};
-use crate::linux::sys::machine::{self, context, fibers};
+use crate::linux::sys::machine::{self, context, counters, fibers};
 use crate::linux::wire::{Errno, FileType, ProcessStep, SdkVariable, Stat};
 
 /// The reason why a file cannot be run: an error number for the program, and words for the test.
@@ -166,11 +166,13 @@ fn execute(mut launch: Launch, between_steps: fn(ProcessStep)) -> Result<(), Ref
         kernel.begin_executable(me);
     });
     adopt_memory();
+    counters::detach_executable();
     // SAFETY: the kernel has copied all that it needs.
     unsafe { machine::memory::unmap_all() }?;
     match loader::load(&program, linker.as_ref(), &launch) {
         Ok((entry, stack_pointer)) => {
             context::with(|context| context.reset(entry, stack_pointer));
+            program.attach_counters();
             (fibers::hooks().begin_executable)(
                 program.source.on_machine.as_deref(),
                 program.bias(program.base()),

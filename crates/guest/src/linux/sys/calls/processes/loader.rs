@@ -9,6 +9,8 @@ use memmap2::Mmap;
 use object::LittleEndian as LE;
 use object::elf::{self, FileHeader64, ProgramHeader64};
 use object::read::elf::{FileHeader, ProgramHeader};
+use samestep_coverage::llvm::Instrumented;
+use samestep_coverage::map::Footer;
 
 use crate::linux::kernel::{AddressSpace, Credentials, STACK_BYTES, Source};
 use crate::linux::patch::sanitizer::Sanitizer;
@@ -16,7 +18,7 @@ use crate::linux::process::{PAGE_BYTES, with_kernel};
 use crate::linux::sys::calls::arguments::Ptr;
 use crate::linux::sys::calls::{errno, memory};
 use crate::linux::sys::machine::memory::{Request, pages};
-use crate::linux::sys::machine::vdso;
+use crate::linux::sys::machine::{counters, vdso};
 use crate::linux::wire::Errno;
 
 /// The arguments of execve(2).
@@ -35,6 +37,7 @@ pub(super) struct Elf {
     /// The path of its dynamic linker.
     pub(super) linker: Option<Vec<u8>>,
     pub(super) sanitizer: Option<Sanitizer>,
+    is_instrumented: bool,
 }
 
 impl Elf {
@@ -46,6 +49,15 @@ impl Elf {
         let found =
             unsafe { libc::memmem(bytes.as_ptr().cast(), bytes.len(), text.as_ptr().cast(), text.len()) };
         Ok(!found.is_null())
+    }
+
+    /// Connects its counters of coverage, after it was loaded. A report needs the file, so it must be one of the machine.
+    pub(super) fn attach_counters(&self) {
+        let Some(path) = self.source.on_machine.as_ref().filter(|_| self.is_instrumented) else { return };
+        // SAFETY: as in `parse`.
+        if let Ok(bytes) = unsafe { Mmap::map(&*self.file) } {
+            counters::attach_executable(&bytes, path, self.bias(self.base()));
+        }
     }
 
     /// The error says why the file cannot be run.
@@ -86,7 +98,16 @@ impl Elf {
             return Err("the ELF file is no executable".to_owned());
         }
         let sanitizer = Sanitizer::of_executable(&bytes);
-        Ok(Self { linker: linker.map(<[u8]>::to_vec), sanitizer, file, source, header, segments })
+        let is_instrumented = Footer::parse(&bytes).is_some() || Instrumented::parse(&bytes).is_some();
+        Ok(Self {
+            linker: linker.map(<[u8]>::to_vec),
+            sanitizer,
+            is_instrumented,
+            file,
+            source,
+            header,
+            segments,
+        })
     }
 
     /// Its first address, if it is a position-independent program.

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::{fs, io};
 
 use super::backup::{Backup, Extent, holes};
+use crate::linux::counters;
 use crate::linux::process::PAGE_BYTES;
 use crate::linux::sys::heap;
 use crate::linux::sys::machine::memory::forward_to_host;
@@ -58,6 +59,8 @@ impl Mappings {
             } else if mapping.is_shared
                 && !is_heap
                 && !mapping.name.starts_with(SITE_TABLE)
+                // The test process takes the counts, and clears them.
+                && !mapping.name.strip_prefix("/memfd:").is_some_and(|name| name.starts_with(counters::NAME))
                 && !saved.iter().any(covers)
             {
                 saved.push(mapping.part.clone());

@@ -17,24 +17,38 @@ pub struct Site {
     line: u32,
     column: u32,
     index: AtomicU32,
-    /// Identifies a check of an executable across processes. Such a site has no index.
-    pub(super) external_id: Option<u64>,
+    is_of_dependency: bool,
+    external_id: Option<u64>,
 }
 
 impl Site {
     /// Called by the macros of this crate.
+    ///
+    /// Cargo passes the files of a workspace to the compiler by relative paths, and those of dependencies by absolute
+    /// ones. A member outside of the workspace's directory is known only while it `is_primary`, which means selected.
     #[doc(hidden)]
     pub const fn new(
         kind: SiteKind,
         name: &'static str,
         module: &'static str,
         (file, line, column): (&'static str, u32, u32),
+        is_primary: bool,
     ) -> Self {
-        Self { kind, name, module, file, line, column, index: AtomicU32::new(UNKNOWN), external_id: None }
+        let is_absolute = matches!(file.as_bytes(), [b'/' | b'\\', ..] | [_, b':', ..]);
+        let (index, is_of_dependency) = (AtomicU32::new(UNKNOWN), is_absolute && !is_primary);
+        Self { kind, name, module, file, line, column, index, is_of_dependency, external_id: None }
     }
 
-    pub(super) fn with_external_id(self, id: u64) -> Self {
-        Self { external_id: Some(id), ..self }
+    /// A site of another process. It has no index, and `id` identifies it across processes.
+    #[doc(hidden)]
+    pub const fn of_executable(
+        id: u64,
+        kind: SiteKind,
+        name: &'static str,
+        (file, line): (&'static str, u32),
+        is_of_dependency: bool,
+    ) -> Self {
+        Self { is_of_dependency, external_id: Some(id), ..Self::new(kind, name, "", (file, line, 0), true) }
     }
 
     /// The kind of check or fault.
@@ -62,8 +76,25 @@ impl Site {
         self.line
     }
 
+    pub(super) const fn column(&self) -> u32 {
+        self.column
+    }
+
+    /// Whether the site is outside of the workspace under test. No run has to reach such a site.
+    #[doc(hidden)]
+    pub const fn is_of_dependency(&self) -> bool {
+        self.is_of_dependency
+    }
+
+    /// The id that [`Self::of_executable`] has received.
+    #[doc(hidden)]
+    pub const fn external_id(&self) -> Option<u64> {
+        self.external_id
+    }
+
     /// The index among all sites of the binary.
-    pub(crate) fn index(&'static self) -> usize {
+    #[doc(hidden)]
+    pub fn index(&'static self) -> usize {
         let index = self.index.load(atomic::Ordering::Relaxed);
         if index != UNKNOWN {
             return index as usize;
@@ -72,8 +103,9 @@ impl Site {
         self.index.load(atomic::Ordering::Relaxed) as usize
     }
 
-    fn sort_key(&self) -> (&'static str, u32, u32, &'static str) {
-        (self.file, self.line, self.column, self.name)
+    /// Replay lines contain indices, so the sites of dependencies must not move those of the workspace.
+    fn sort_key(&self) -> (bool, &'static str, u32, u32, &'static str) {
+        (self.is_of_dependency, self.file, self.line, self.column, self.name)
     }
 }
 
@@ -91,7 +123,7 @@ impl PartialOrd for Site {
     }
 }
 
-/// Sites are ordered by file, line and column.
+/// Sites are ordered by file, line and column. Those of dependencies come last.
 impl Ord for Site {
     fn cmp(&self, other: &Self) -> Ordering {
         self.sort_key().cmp(&other.sort_key())
@@ -140,6 +172,13 @@ pub enum SiteKind {
 }
 
 impl SiteKind {
+    /// Whether one evaluation can violate a check of this kind.
+    #[doc(hidden)]
+    #[inline]
+    pub const fn is_strict(self) -> bool {
+        matches!(self, Self::Always | Self::AlwaysOrUnreachable | Self::Unreachable)
+    }
+
     /// The name of this kind in reports.
     pub const fn name(self) -> &'static str {
         match self {
@@ -172,12 +211,23 @@ pub fn sites() -> &'static [&'static Site] {
 #[macro_export]
 macro_rules! __site {
     ($kind:ident, $name:expr) => {{
-        static SITE: $crate::chaos::Site = $crate::chaos::Site::new(
-            $crate::chaos::SiteKind::$kind,
+        static SITE: $crate::assertions::Site = $crate::assertions::Site::new(
+            $crate::assertions::SiteKind::$kind,
             $name,
             ::core::module_path!(),
             (::core::file!(), ::core::line!(), ::core::column!()),
+            ::core::option_env!("CARGO_PRIMARY_PACKAGE").is_some(),
         );
+        $crate::__register!(SITE);
+        &SITE
+    }};
+}
+
+/// Adds a static site to the list that the linker makes. Not for other callers.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __register {
+    ($site:ident) => {
         // SAFETY: the section holds only such pointers: see `registry::gathered`.
         #[used]
         #[cfg_attr(
@@ -185,16 +235,15 @@ macro_rules! __site {
             unsafe(link_section = "samestep_sites")
         )]
         #[cfg_attr(target_vendor = "apple", unsafe(link_section = "__DATA,samestep_sites"))]
-        static ENTRY: &$crate::chaos::Site = &SITE;
-        &SITE
-    }};
+        static ENTRY: &$crate::assertions::Site = &$site;
+    };
 }
 
 #[cfg(any(target_os = "linux", target_os = "android", target_os = "freebsd", target_vendor = "apple"))]
 mod registry {
     use std::sync::OnceLock;
 
-    use super::{Site, atomic};
+    use super::{Site, SiteKind, atomic};
 
     pub(super) fn all() -> &'static [&'static Site] {
         static ALL: OnceLock<Vec<&'static Site>> = OnceLock::new();
@@ -215,12 +264,13 @@ mod registry {
     }
 
     fn gathered() -> &'static [&'static Site] {
-        // Creates the section in a binary that has no other site.
-        let _ = crate::__site!(AlwaysOrUnreachable, "");
+        // Creates the section in a binary that has no other site. Without a file, it has the index 0.
+        static FIRST: Site = Site::new(SiteKind::AlwaysOrUnreachable, "", "", ("", 0, 0), true);
+        crate::__register!(FIRST);
         let start = (&raw const START).cast::<&'static Site>();
         let stop = (&raw const STOP).cast::<&'static Site>();
         let count = (stop.addr() - start.addr()) / size_of::<&Site>();
-        // SAFETY: the linker defines both symbols as the ends of the section. Only `__site!` writes to this section,
+        // SAFETY: the linker defines both symbols as the ends of the section. Only `__register!` writes to this section,
         // and it puts only statics of type `&'static Site` there. So the section is an array of initialised, aligned
         // pointers, which are never written.
         unsafe { std::slice::from_raw_parts(start, count) }

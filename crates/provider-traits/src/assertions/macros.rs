@@ -1,39 +1,25 @@
-//! Checks within the program: conditions that must always hold, and events that should happen in some run.
-//!
-//! The macros do not panic. A check that fails is recorded, ends its run before simulated time advances, and fails the
-//! test. In a world that is stepped by hand, the [drop of the world](crate::SimWorld#failures) fails the test. If the thread
-//! has no world, a failure is only counted. The names are those of Antithesis and of moonpool-sim and its later versions.
-
-use std::collections::BTreeMap;
-
-use samestep_provider_traits::simulator::{FalseCheck, report_false_check};
-
-use crate::assertions::checks::{CheckFailure, Checks};
-use crate::assertions::forward::{Evaluation, is_forwarded};
-use crate::assertions::site::{Site, SiteKind};
-use crate::assertions::tally::AssertionStats;
-use crate::assertions::{current, features};
+//! The macros. Their names are those of Antithesis, and of moonpool-sim and its later versions.
 
 /// `always_assert!(name, condition, "message {}", ..)`: the condition must hold each time that this line is reached.
 ///
 /// If the condition does not hold, the test fails, and the run ends before simulated time advances. The macro does not
-/// panic. The message is formatted only for failures. If the thread has no simulated world, a failure is only counted.
+/// panic. The message is formatted only for failures. Outside of a simulation, a failure has no effect.
 ///
 /// ```
 /// let (acked, stored) = (3, 3);
-/// samestep_sim::always_assert!(acked_is_stored, acked <= stored, "{acked} acked, {stored} stored");
+/// samestep_provider_traits::always_assert!(acked_is_stored, acked <= stored, "{acked} acked, {stored} stored");
 /// ```
 #[macro_export]
 macro_rules! always_assert {
     ($name:ident, $condition:expr, $message:literal $($arguments:tt)*) => {
-        $crate::chaos::macro_support::check(
+        $crate::assertions::check(
             $crate::__site!(Always, ::core::stringify!($name)),
             $condition,
             || ::std::format!($message $($arguments)*),
         )
     };
     ($name:ident, $condition:expr, $message:expr $(,)?) => {
-        $crate::chaos::macro_support::check(
+        $crate::assertions::check(
             $crate::__site!(Always, ::core::stringify!($name)),
             $condition,
             || ::std::string::ToString::to_string(&$message),
@@ -46,16 +32,14 @@ macro_rules! always_assert {
 ///
 /// ```
 /// let retries = 0;
-/// samestep_sim::sometimes_assert!(client_retries, retries > 0, "a request was sent twice");
+/// samestep_provider_traits::sometimes_assert!(client_retries, retries > 0, "a request was sent twice");
 /// ```
 #[macro_export]
 macro_rules! sometimes_assert {
     ($name:ident, $condition:expr $(, $message:expr)? $(,)?) => {
-        $crate::chaos::macro_support::check(
-            $crate::__site!(Sometimes, ::core::stringify!($name)),
-            $condition,
-            || ::std::string::String::new(),
-        )
+        $crate::assertions::check($crate::__site!(Sometimes, ::core::stringify!($name)), $condition, || {
+            ::std::string::String::new()
+        })
     };
 }
 
@@ -65,7 +49,7 @@ macro_rules! sometimes_assert {
 #[macro_export]
 macro_rules! assert_always {
     ($condition:expr, $name:literal $(, $($message:tt)*)?) => {
-        $crate::chaos::macro_support::check($crate::__site!(Always, $name), $condition, || {
+        $crate::assertions::check($crate::__site!(Always, $name), $condition, || {
             $crate::__message!($($($message)*)?)
         })
     };
@@ -75,7 +59,7 @@ macro_rules! assert_always {
 #[macro_export]
 macro_rules! assert_always_or_unreachable {
     ($condition:expr, $name:literal $(, $($message:tt)*)?) => {
-        $crate::chaos::macro_support::check($crate::__site!(AlwaysOrUnreachable, $name), $condition, || {
+        $crate::assertions::check($crate::__site!(AlwaysOrUnreachable, $name), $condition, || {
             $crate::__message!($($($message)*)?)
         })
     };
@@ -86,7 +70,7 @@ macro_rules! assert_always_or_unreachable {
 #[macro_export]
 macro_rules! assert_sometimes {
     ($condition:expr, $name:literal $(,)?) => {
-        $crate::chaos::macro_support::check($crate::__site!(Sometimes, $name), $condition, || {
+        $crate::assertions::check($crate::__site!(Sometimes, $name), $condition, || {
             ::std::string::String::new()
         })
     };
@@ -97,9 +81,7 @@ macro_rules! assert_sometimes {
 #[macro_export]
 macro_rules! assert_reachable {
     ($name:literal $(,)?) => {
-        $crate::chaos::macro_support::check($crate::__site!(Reachable, $name), true, || {
-            ::std::string::String::new()
-        })
+        $crate::assertions::check($crate::__site!(Reachable, $name), true, || ::std::string::String::new())
     };
 }
 
@@ -108,7 +90,7 @@ macro_rules! assert_reachable {
 #[macro_export]
 macro_rules! assert_unreachable {
     ($name:literal $(, $($message:tt)*)?) => {
-        $crate::chaos::macro_support::check($crate::__site!(Unreachable, $name), false, || {
+        $crate::assertions::check($crate::__site!(Unreachable, $name), false, || {
             $crate::__message!($($($message)*)?)
         })
     };
@@ -132,11 +114,11 @@ macro_rules! __message {
 macro_rules! __numeric {
     ($kind:ident, $left:expr, $operator:tt, $right:expr, $name:literal) => {
         match ($left, $right) {
-            (left, right) => $crate::chaos::macro_support::check_numeric(
+            (left, right) => $crate::assertions::check_numeric(
                 $crate::__site!($kind, $name),
                 left $operator right,
-                $crate::chaos::macro_support::Number::to_i64(left),
-                $crate::chaos::macro_support::Number::to_i64(right),
+                $crate::assertions::Number::to_i64(left),
+                $crate::assertions::Number::to_i64(right),
             ),
         }
     };
@@ -216,10 +198,10 @@ macro_rules! assert_sometimes_less_than_or_equal_to {
 #[macro_export]
 macro_rules! assert_sometimes_all {
     ($name:literal, [$(($_condition_name:literal, $condition:expr)),+ $(,)?] $(,)?) => {
-        $crate::chaos::macro_support::check_all($crate::__site!(SometimesAll, $name), &[$($condition),+])
+        $crate::assertions::check_all($crate::__site!(SometimesAll, $name), &[$($condition),+])
     };
     ($name:literal, [$($condition:expr),+ $(,)?] $(,)?) => {
-        $crate::chaos::macro_support::check_all($crate::__site!(SometimesAll, $name), &[$($condition),+])
+        $crate::assertions::check_all($crate::__site!(SometimesAll, $name), &[$($condition),+])
     };
 }
 
@@ -229,135 +211,88 @@ macro_rules! assert_sometimes_all {
 #[macro_export]
 macro_rules! assert_sometimes_each {
     ($name:literal, [$(($_value_name:literal, $value:expr)),+ $(,)?] $(,)?) => {
-        $crate::chaos::macro_support::check_each(
+        $crate::assertions::check_each(
             $crate::__site!(SometimesEach, $name),
-            &[$($crate::chaos::macro_support::Number::to_i64($value)),+],
+            &[$($crate::assertions::Number::to_i64($value)),+],
         )
     };
     ($name:literal, [$($value:expr),+ $(,)?] $(,)?) => {
-        $crate::chaos::macro_support::check_each(
+        $crate::assertions::check_each(
             $crate::__site!(SometimesEach, $name),
-            &[$($crate::chaos::macro_support::Number::to_i64($value)),+],
+            &[$($crate::assertions::Number::to_i64($value)),+],
         )
     };
 }
 
-/// Statistics of all checks that were executed, by name. Called within a run, this covers that run. Called outside of a
-/// run, it covers the tests and [`SimWorld`](crate::SimWorld)s that this thread has run since
-/// [`reset_assertion_results`]. Single runs are not included: those of [`replay`](crate::replay) and
-/// [`timeline`](crate::timeline), and of [`check`](crate::check) with `SIM_SEED` or `SIM_REPLAY`.
-pub fn get_assertion_results() -> BTreeMap<String, AssertionStats> {
-    current::with_verdict(|checks| checks.results())
+/// `assert_same_state!("name", index, hash)`: all replicas must have the same state after they have applied the entry
+/// `index`. Call it after each committed entry, with a `u64` hash of the state. If another node, or an earlier boot of
+/// this one, had another hash at that index, the test fails. The macro does not panic.
+///
+/// Calls with the same name are compared, so give each replicated log its own name. `hash` is evaluated only in a
+/// simulation.
+///
+/// ```
+/// # let (index, balances) = (7, [10_u64, 20]);
+/// samestep_provider_traits::assert_same_state!("accounts", index, balances.iter().fold(0, |hash, it| hash * 31 + it));
+/// ```
+#[macro_export]
+macro_rules! assert_same_state {
+    ($name:literal, $index:expr, $hash:expr $(,)?) => {
+        $crate::assertions::check_state($crate::__site!(Always, $name), $index, || $hash)
+    };
 }
 
-/// Deletes the statistics and failures of all checks. Within a run, only those of that run.
-pub fn reset_assertion_results() {
-    current::with_verdict(Checks::reset);
+/// Returns whether the program should misbehave at this site, this time. A site in the source is active in 25 % of
+/// the runs. An active site returns `true` in 25 % of the calls. To change both probabilities, call
+/// `Chaos::buggify` of samestep-sim. Outside of a simulation the result is always `false`.
+///
+/// ```
+/// # fn flush() {}
+/// // A short batch is rare in practice, but must be handled correctly.
+/// let batch = if samestep_provider_traits::buggify!() { 1 } else { 1000 };
+/// # flush();
+/// ```
+///
+/// A site can have a name: `buggify!("short batch")`.
+#[macro_export]
+macro_rules! buggify {
+    ($($name:literal)?) => {
+        $crate::assertions::buggify(
+            $crate::__site!(Buggify, ::core::concat!($($name)?)),
+            ::core::option::Option::None,
+        )
+    };
 }
 
-/// Records the result of a check.
-#[doc(hidden)]
-pub fn check(site: &'static Site, holds: bool, message: impl FnOnce() -> String) {
-    // `message` is code of the program, so no table may be borrowed here.
-    let failure = (!holds && is_strict(site.kind())).then(message);
-    if is_forwarded(site, || Evaluation::Condition { holds, message: failure.clone().unwrap_or_default() }) {
-        return;
-    }
-    let successes = current::with(|checks| {
-        let stats = &mut checks.tally(site).stats;
-        stats.add(holds);
-        stats.successes
-    });
-    if holds && !is_strict(site.kind()) {
-        features::passed(site, &[], successes);
-    } else if holds && successes == 1 {
-        features::reached(site, &[]);
-    }
-    if let Some(message) = failure {
-        fail(site.name(), message, Some(site));
-    }
+/// Like [`buggify!`], but with another probability that an active site returns `true`: `buggify_with_prob!(0.01)`.
+/// Range: 0.0 to 1.0.
+#[macro_export]
+macro_rules! buggify_with_prob {
+    ($probability:expr $(, $name:literal)? $(,)?) => {
+        $crate::assertions::buggify(
+            $crate::__site!(Buggify, ::core::concat!($($name)?)),
+            ::core::option::Option::Some($probability),
+        )
+    };
 }
 
-/// Records the result of a check of two numbers.
-#[doc(hidden)]
-pub fn check_numeric(site: &'static Site, holds: bool, left: i64, right: i64) {
-    if is_forwarded(site, || Evaluation::Numeric { holds, left, right }) {
-        return;
-    }
-    current::with(|checks| checks.tally(site).stats.add_margin(left.saturating_sub(right)));
-    check(site, holds, || format!("left is {left}, right is {right}"));
-}
-
-/// Records the result of a check of several conditions.
-#[doc(hidden)]
-pub fn check_all(site: &'static Site, conditions: &[bool]) {
-    if is_forwarded(site, || Evaluation::All(conditions.to_vec())) {
-        return;
-    }
-    let passed = u32::try_from(conditions.iter().filter(|holds| **holds).count()).unwrap_or(u32::MAX);
-    let holds = passed as usize == conditions.len();
-    let (successes, frontier) = current::with(|checks| {
-        let stats = &mut checks.tally(site).stats;
-        stats.add(holds);
-        let frontier = stats.frontier;
-        stats.frontier = frontier.max(passed);
-        (stats.successes, frontier)
-    });
-    if holds {
-        features::passed(site, &[], successes);
-    } else if passed > frontier {
-        features::reached(site, &[passed.into()]);
-    }
-}
-
-/// Counts a combination of values.
-#[doc(hidden)]
-pub fn check_each(site: &'static Site, values: &[i64]) {
-    if is_forwarded(site, || Evaluation::Each(values.to_vec())) {
-        return;
-    }
-    let count = current::with(|checks| {
-        let stats = &mut checks.tally(site).stats;
-        stats.add(true);
-        let count = match stats.buckets.get_mut(values) {
-            Some(count) => count,
-            None => stats.buckets.entry(values.to_vec()).or_default(),
-        };
-        *count += 1;
-        *count
-    });
-    features::passed(site, values, count);
-}
-
-/// Records a failed check of a macro, an invariant or an oracle.
-pub(crate) fn fail(name: &str, detail: String, site: Option<&'static Site>) {
-    let (time, node) = current::fail_world(name, &detail);
-    if let (None, Some(site)) = (time, site) {
-        report_false_check(FalseCheck { name, detail: &detail, file: site.file(), line: site.line() });
-    }
-    current::with(|checks| checks.fail(CheckFailure { name: name.to_owned(), detail, site, time, node }));
-}
-
-/// Integers that numeric checks accept, such as [`assert_always_less_than!`].
-#[doc(hidden)]
-pub trait Number: Copy {
-    /// The `i64` that is nearest to this number.
-    fn to_i64(self) -> i64;
-}
-
-macro_rules! number {
-    ($($integer:ty),*) => {$(
-        impl Number for $integer {
-            fn to_i64(self) -> i64 {
-                // Only values above `i64::MAX` do not fit.
-                i64::try_from(self).unwrap_or(i64::MAX)
-            }
-        }
-    )*};
-}
-
-number!(u8, u16, u32, u64, usize, i8, i16, i32, i64, isize);
-
-fn is_strict(kind: SiteKind) -> bool {
-    matches!(kind, SiteKind::Always | SiteKind::AlwaysOrUnreachable | SiteKind::Unreachable)
+/// Returns `default`, or in some simulation runs a random value from `range`: `buggify_knob!(default, range)`. Use it
+/// for settings such as buffer sizes, to test unusual values.
+///
+/// Each call in the source is active in some of the runs, like a [`buggify!`]. An active call returns the same random
+/// value for the whole run. Outside of a simulation, the result is always `default`.
+///
+/// ```
+/// let buffer_bytes = samestep_provider_traits::buggify_knob!(65_536, 1..4_096);
+/// # assert_eq!(buffer_bytes, 65_536);
+/// ```
+#[macro_export]
+macro_rules! buggify_knob {
+    ($default:expr, $range:expr $(, $name:literal)? $(,)?) => {
+        $crate::assertions::knob(
+            $crate::__site!(Buggify, ::core::concat!($($name)?)),
+            $default,
+            $range,
+        )
+    };
 }
