@@ -155,7 +155,9 @@ impl Kind {
     fn explanation(&self) -> &'static str {
         match self {
             Self::Addresses => ": look for a printed pointer, or for an order or a hash that depends on one",
-            Self::ThreadRace => ": the runs differ although all other known sources are fixed",
+            Self::ThreadRace => {
+                ": the runs differ with all other sources fixed. A value from a file, a socket or a child process would look the same"
+            }
             Self::Unknown => {
                 ": look for a file's time or inode number, a child process, a socket or a CPU counter"
             }

@@ -85,12 +85,29 @@ impl Recorder {
                 }
             }
         }
-        let site = |stack: &Stack| {
-            let symbols: Vec<&Symbol> =
-                stack.offsets.iter().filter_map(|it| symbols.get(it)).flatten().collect();
-            stack.to_site(&symbols, root)
-        };
-        self.stacks.iter().map(site).collect()
+        let symbols_of =
+            |stack: &Stack| stack.offsets.iter().filter_map(|it| symbols.get(it)).flatten().collect();
+        let stacks: Vec<Vec<&Symbol>> = self.stacks.iter().map(symbols_of).collect();
+        let mut sites: Vec<Site> =
+            self.stacks.iter().zip(&stacks).map(|(stack, it)| stack.to_site(it, root)).collect();
+        link_reseeds(&mut sites, &stacks);
+        sites
+    }
+}
+
+/// Attributes random bytes that a package requests to that package's shared generator, which may be seeding itself again.
+/// If that guess is wrong, the search only repeats its bisection.
+fn link_reseeds(sites: &mut [Site], stacks: &[Vec<&Symbol>]) {
+    let mut generators = BTreeMap::new();
+    for (site, symbols) in sites.iter().zip(stacks).filter(|(site, _)| site.source.kind == Kind::Generator) {
+        let inner = symbols.iter().take_while(|it| !it.name.contains(INITIALIZE));
+        let declaration = inner.filter(|it| it.owner > Owner::Standard).last();
+        generators.extend(declaration.map(|it| it.package()).zip(site.generator.clone()));
+    }
+    for (site, symbols) in
+        sites.iter_mut().zip(stacks).filter(|(site, _)| site.source.kind == Kind::RandomBytes)
+    {
+        site.generator = symbols.iter().find_map(|it| generators.get(&it.package())).cloned();
     }
 }
 
@@ -107,7 +124,7 @@ impl Stack {
         let (inner, own) = symbols.split_at(first_own);
         // If no function has a line, the user's functions look like those of the dependency that has the generator.
         let searched = if closest > Some(Owner::Unknown) { inner } else { symbols };
-        let initialize = searched.iter().position(|it| it.name.contains("get_or_init_slow"));
+        let initialize = searched.iter().position(|it| it.name.contains(INITIALIZE));
         let is_private =
             initialize.is_some_and(|it| symbols.get(it + 1).is_some_and(|it| it.owner == Owner::Experiment));
         let (inner, own) = match initialize {
@@ -300,6 +317,8 @@ fn without_generics(name: &str) -> String {
 
 /// Further sites are always fixed.
 const SITES_MAX: usize = 20_000;
+/// The function of the standard library that initializes a thread-local variable.
+const INITIALIZE: &str = "get_or_init_slow";
 const FRAMES_MAX: usize = 3;
 const WRAPPERS: [&str; 4] = ["clock_gettime", "gettimeofday", "getrandom", "syscall"];
 /// Cargo writes one of these into each package that it unpacks, checks out or vendors.

@@ -129,7 +129,10 @@ impl<'a> Bisection<'a> {
             differing_count += u32::from(!self.difference(&self.base, &varied).is_empty());
         }
         let lines: Lines = &lines - &self.ignored;
-        if differing_count < CONFIRMATIONS / 2 {
+        // Another heap also changes the timing of threads, which can make a race show in some of these runs only.
+        let differing_count_min =
+            if self.outcome.starts_threads { 2 * CONFIRMATIONS } else { CONFIRMATIONS / 2 };
+        if differing_count < differing_count_min {
             self.handle_noise(lines);
         } else if !lines.is_empty() {
             self.outcome.depends_on_addresses = true;

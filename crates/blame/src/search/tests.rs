@@ -94,3 +94,27 @@ fn a_search_without_time_keeps_only_confirmed_causes() {
     let findings = search(55, |values| format!("{} {}", values[3], values[30]));
     assert_eq!((lines(&findings), findings.is_cut_short), (vec![vec![3]], true));
 }
+
+/// A race whose second order shows only with the timing of the runs that vary addresses.
+struct Race(u64);
+
+impl Program for Race {
+    fn record(&mut self, _: &Plan) -> Result<Trace, String> {
+        Ok(Trace { sites: Vec::new(), starts_threads: true })
+    }
+
+    fn run(&mut self, plan: &Plan) -> Result<String, String> {
+        self.0 += u64::from(plan.varies_addresses);
+        Ok((plan.varies_addresses && self.0.is_multiple_of(2)).to_string())
+    }
+
+    fn elapsed(&self) -> Duration {
+        Duration::ZERO
+    }
+}
+
+#[test]
+fn a_race_that_other_addresses_make_likelier_is_still_a_race() {
+    let settings = Settings { root: Path::new("/"), environments: &[], time_max: Duration::MAX };
+    assert_eq!(find(&mut Race(0), settings).unwrap().causes, [[Source::class(Kind::ThreadRace)]]);
+}

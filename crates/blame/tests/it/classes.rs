@@ -81,6 +81,17 @@ fn a_generator_that_the_program_seeds_is_not_blamed() {
     assert_eq!(lines_in(file!(), &findings), [(line, Kind::Clock)]);
 }
 
+/// rand seeds its generator again after 64 KiB, so the first seed does not matter here.
+#[test]
+fn a_call_that_reseeds_a_generator_is_not_blamed_for_a_later_draw() {
+    let (line, draw) = (line!(), || rand::random::<u64>());
+    let findings = search(|| {
+        rand::fill(&mut vec![0_u8; 70_000][..]);
+        draw().to_string()
+    });
+    assert_eq!(lines_in(file!(), &findings), [(line, Kind::Generator)]);
+}
+
 #[test]
 fn both_readings_of_an_elapsed_time_are_named() {
     let line = line!();
