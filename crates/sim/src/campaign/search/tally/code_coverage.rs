@@ -122,7 +122,7 @@ fn write_raw_profile(executable: &Path, bytes: &[u8], directory: Option<&Path>) 
         return create_private(directory).and_then(|()| fs::write(&path, bytes)).map(|()| path);
     };
     let first = PathBuf::from(expand(&pattern, &name));
-    fs::create_dir_all(first.with_file_name("."))?;
+    first.parent().map_or(Ok(()), fs::create_dir_all)?;
     let numbered = (2_u64..).map(|number| first.with_extension(format!("{number}.profraw")));
     for path in [first.clone()].into_iter().chain(numbered) {
         match File::create_new(&path) {
