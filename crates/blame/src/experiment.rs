@@ -6,26 +6,14 @@
 )]
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::control;
 use crate::findings::Findings;
-use crate::plan::{DIRECTORY_KEY, Environment, PLAN_FILE, Plan, TRACE_FILE, Trace};
-use crate::search::{self, Program};
-
-/// The settings of a search.
-#[derive(Clone, Copy, Debug)]
-pub struct Settings<'a> {
-    /// The directory of the user's code.
-    pub root: &'a Path,
-    /// One environment for each variant, which is one choice of values for the varied sites. More variants find rarer
-    /// differences.
-    pub environments: &'a [Environment],
-    /// No experiment starts after this time.
-    pub time_max: Duration,
-}
+use crate::plan::{DIRECTORY_KEY, PLAN_FILE, Plan, TRACE_FILE, Trace};
+use crate::search::{self, Program, Settings};
 
 /// The request for one run of the program.
 #[derive(Clone, Debug)]

@@ -18,8 +18,9 @@ mod search;
 #[doc(hidden)]
 pub use crate::{
     control::{is_experiment, observe},
-    experiment::{Experiment, Settings, find},
+    experiment::{Experiment, find},
     findings::{Findings, Frame, Kind, Sharing, Source},
     heap::{Holes, share_arena},
     plan::Environment,
+    search::Settings,
 };

@@ -156,6 +156,10 @@ impl Control {
     }
 }
 
+fn current_site() -> u64 {
+    key_of(&sys::stack())
+}
+
 fn key_of(stack: &[usize]) -> u64 {
     stack.iter().fold(0, |key, offset| mix(key, *offset as u64))
 }

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::ffi::CStr;
 
-use crate::control::{Control, current_thread, key_of, sys};
+use crate::control::{Control, current_site, current_thread};
 use crate::plan::{Call, Mode, mix};
 
 pub(super) fn fill_random(bytes: &mut [u8]) -> Option<()> {
@@ -113,7 +113,7 @@ fn name_of(record: &[u8]) -> &[u8] {
 /// The address of the calling site's instance of the thread-local generator at `shared`. `create` makes a new instance.
 pub(super) fn private_generator(shared: usize, create: impl FnOnce() -> Option<usize>) -> Option<usize> {
     Control::enter(|control| {
-        let key = (shared, key_of(&sys::stack()), current_thread());
+        let key = (shared, current_site(), current_thread());
         let state = &mut *control.state();
         let is_renewed = control.plan.is_uniform && state.generator_count < GENERATORS_RENEWED_MAX;
         if is_renewed || !state.generators.contains_key(&key) {

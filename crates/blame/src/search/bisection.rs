@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::experiment::Settings;
 use crate::plan::{Call, Mode, Plan, Site, Trace};
-use crate::search::Program;
+use crate::search::{Program, Settings};
 
 /// The result of a bisection.
 #[derive(Debug, Default)]

@@ -5,12 +5,24 @@ mod bisection;
 mod tests;
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
-use crate::experiment::Settings;
 use crate::findings::{Findings, Kind, Source};
-use crate::plan::{Mode, Plan, Site, Trace};
+use crate::plan::{Environment, Mode, Plan, Site, Trace};
 use crate::search::bisection::{Bisection, Outcome};
+
+/// The settings of a search.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings<'a> {
+    /// The directory of the user's code.
+    pub root: &'a Path,
+    /// One environment for each variant, which is one choice of values for the varied sites. More variants find rarer
+    /// differences.
+    pub environments: &'a [Environment],
+    /// No experiment starts after this time.
+    pub time_max: Duration,
+}
 
 /// The program under test.
 pub(crate) trait Program {

@@ -3,8 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::{Program, find};
-use crate::experiment::Settings;
+use super::{Program, Settings, find};
 use crate::findings::{Findings, Frame, Kind, Source};
 use crate::plan::{Call, Environment, Mode, Plan, Site, Trace, mix};
 

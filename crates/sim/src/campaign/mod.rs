@@ -56,7 +56,7 @@ pub(crate) fn run(plan: &CampaignPlan, scenario: &dyn Scenario) -> CampaignRepor
     let Some(process) = &plan.process else { return report };
     for run in report.failed.iter_mut().filter(|run| run.is_first) {
         let failures = run.shrunk.as_mut().map_or(&mut run.failures, |shrunk| &mut shrunk.failures);
-        determinism::sources::explain(&mut failures[0], &run.replay.request(), process);
+        run_report::sources::explain(&mut failures[0], &run.replay.request(), process);
     }
     report
 }

@@ -40,7 +40,8 @@ fn a_search_names_the_hash_set_whose_order_matters() {
 #[expect(clippy::disallowed_methods, reason = "the variable makes a child process replay the run")]
 fn a_replay_names_it_too() {
     if std::env::var_os("SIM_REPLAY").is_some() {
-        return Check::new().without_regressions().run(hash_order);
+        Check::new().without_regressions().run(hash_order);
+        unreachable!("the replay must find a divergence");
     }
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", std::thread::current().name().unwrap(), "--nocapture"]).env("SIM_REPLAY", "1");

@@ -5,7 +5,6 @@
 //! other addresses. If the program depends on one of these, the runs differ as soon as any recorded event changes: a
 //! message, a timer, a random draw, a task, a disk operation, a note, a check, or their order.
 mod recording;
-pub(crate) mod sources;
 
 use std::convert::Infallible;
 use std::thread;

@@ -71,7 +71,7 @@ impl RunRecording {
     }
 
     /// The data that [`Self::is_same`] compares, as lines.
-    pub(super) fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         let Self { hash, events, polls, ended_at, failures, tape, tables, .. } = self;
         format!("{hash:016x} {events} {polls} {ended_at:?} {failures:?} {tape}\n{}", tables.join("\n"))
     }

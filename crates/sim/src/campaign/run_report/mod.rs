@@ -1,6 +1,7 @@
 //! Reports one run: repeats it as few times as needed, formats it, and writes its files.
 
 mod disk_models;
+pub(super) mod sources;
 #[cfg(test)]
 mod tests;
 
@@ -9,7 +10,6 @@ use std::fmt::Write as _;
 use samestep_coverage::Ranking;
 
 use crate::campaign::FailedRun;
-use crate::campaign::determinism::sources;
 use crate::campaign::environment::{Environment, TestName};
 use crate::campaign::fresh_process::FreshProcess;
 use crate::campaign::replay_line::Replay;
