@@ -133,7 +133,9 @@ fn the_keyboard_reaches_every_run(browser: &mut Browser, path: &Path) {
     let other = detail(&["ArrowDown", "ArrowDown", "ArrowDown", "End"]);
     assert!(other.starts_with("planted/local-time, iteration 9: transcript "), "{other}");
     let last = detail(&["PageDown", "ArrowDown", "ArrowRight"]);
-    assert!(last.starts_with("unruly/skipping-sometimes, iteration 9: skipped: seven is too many"), "{last}");
+    assert!(last.starts_with("unruly/skipping-sometimes, iteration 9: transcript A"), "{last}");
+    let left = detail(&["ArrowLeft"; 4]);
+    assert!(left.starts_with("unruly/skipping-sometimes, iteration 5: skipped: seven is too many"), "{left}");
 }
 
 fn a_screen_reader_hears_names(browser: &mut Browser, path: &Path) {
