@@ -87,8 +87,7 @@ fn forbids(from: Layer<'_>, edge: &Edge) -> Option<&'static str> {
 fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
     let is_provider = |name: &str| name == "provider-adapters" || name.ends_with("-providers");
     match (from, to) {
-        (_, "memory-providers" | "test-support") if is_dev => None,
-        ("integration-tests", _) if is_dev => None,
+        (_, "memory-providers" | "test-support") | ("integration-tests", _) if is_dev => None,
         ("lane-runner", to) if SIMULATOR.contains(&to) => None,
         (_, "test-support") => Some("test-support is not published; make it a dev-dependency"),
         // The tests of both LMDB crates write their logs with the same code.
