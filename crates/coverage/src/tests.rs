@@ -36,7 +36,9 @@ fn run(server: [u64; 5], client: [u64; 5]) -> RunCounts {
 
 fn summary(runs: &[([u64; 5], bool)]) -> Summary {
     let mut totals = totals();
-    runs.iter().for_each(|(words, has_faults)| totals.add(&run(*words, [0; 5]), Ending::Passed, *has_faults));
+    for (words, has_faults) in runs {
+        totals.add(&run(*words, [0; 5]), Ending::Passed, *has_faults);
+    }
     totals.summary().unwrap()
 }
 
