@@ -164,7 +164,10 @@ impl AsyncClient<Registers> for LockedKeys {
 #[test]
 fn an_outage_names_the_refused_call_its_key_and_the_reason() {
     let idle = |test: &mut Test| {
-        test.node("db", 1, |node| async move { Ok(node.shutdown().requested().await) });
+        test.node("db", 1, |node| async move {
+            node.shutdown().requested().await;
+            Ok(())
+        });
     };
     let failure = assert_finds(1, "\n    the last refused call: (", |test| {
         idle(test);

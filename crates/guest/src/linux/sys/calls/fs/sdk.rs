@@ -5,7 +5,6 @@
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-use samestep_provider_traits::assertions::BUGGIFY_CALL;
 use samestep_provider_traits::simulator::MESSAGE_BYTES_MAX;
 
 use super::shared::create_memory_file;
@@ -20,9 +19,6 @@ use crate::linux::wire::{Errno, Report, SdkReport, Stream, inode_by_name};
 /// Answers a call, if it is a private one.
 pub(crate) fn answer(number: i64, registers: &[u64; 6]) -> Option<Result<i64, Errno>> {
     match number {
-        BUGGIFY_CALL => {
-            Some(buggify(Ptr::checked(registers[0]), registers[1] as usize, Ptr::checked(registers[2])))
-        }
         _ if !is_present() => None,
         MESSAGE_CALL => Some(send_message(Ptr::checked(registers[0]), registers[1] as usize)),
         RANDOM_CALL => Some(Ok(process::draw_random().cast_signed())),
@@ -62,8 +58,8 @@ fn send_message(text: Ptr<u8>, length: usize) -> Result<i64, Errno> {
     Ok(0)
 }
 
-/// Returns 1 if it has written an answer.
-fn buggify(question: Ptr<u8>, length: usize, answer: Ptr<u64>) -> Result<i64, Errno> {
+/// Answers the call of `buggify!`. Returns 1 if it has written an answer.
+pub(crate) fn buggify(question: Ptr<u8>, length: usize, answer: Ptr<u64>) -> Result<i64, Errno> {
     let question = question.with_bytes(length.min(MESSAGE_BYTES_MAX), |bytes| Ok(bytes.to_vec()))?;
     process::decide_buggify(question).map_or(Ok(0), |value| answer.write(value).map(|()| 1))
 }
