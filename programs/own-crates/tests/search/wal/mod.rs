@@ -20,7 +20,9 @@ fn durable_records_survive_in_order() {
     let report = Check::new().seeds(64).without_regressions().report(|test| define(test, serve));
     println!("{}", report.text());
     assert!(report.is_ok());
-    let rare = report.assertions_of("samestep-wal");
+    let mut rare = report.assertions_of("samestep-wal");
+    // This search does not reach a torn tail. The crash tests of wal tear each sector of a write.
+    rare.remove("recovery drops a torn write").expect("wal must have this assertion");
     assert!(!rare.is_empty() && rare.values().all(|stats| stats.successes > 0), "{rare:?}");
 }
 
