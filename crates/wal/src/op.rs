@@ -21,9 +21,9 @@ pub enum Op {
     /// Create the log's directory with mode 700, and its missing parents with the default mode. If the directory exists,
     /// succeed and keep its mode.
     CreateDir,
-    /// Make the name of the log's directory durable, by a sync of its parent.
+    /// Make the directory entry of the log's directory durable, by syncing its parent.
     SyncParent,
-    /// Make created and removed names in the log's directory durable.
+    /// Sync the log's directory, so that created and removed directory entries are durable.
     SyncDir,
     /// Create `LOCK` if it is missing, and lock it. If another handle holds the lock, do not wait, but fail with
     /// [`io::ErrorKind::WouldBlock`]. Otherwise, wait until no operation of a former holder can take effect any more.
@@ -180,7 +180,8 @@ pub enum FileName {
     /// `free-<20 digits>`: the file of this pruned segment, which a later segment will overwrite. A close and an open
     /// remove it.
     Free(SegmentId),
-    /// `wal.reserve`: space that the log gives up if an open or a prune finds the disk full. Its content is never read.
+    /// `wal.reserve`: reserved space that the log releases if an open or a prune finds the disk full. Its
+    /// content is never read.
     Reserve,
 }
 

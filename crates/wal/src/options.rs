@@ -39,13 +39,13 @@ pub struct Options {
     /// [`AsyncWal`](crate::AsyncWal) ignores [`CommitPolicy::Interval`] unless its `tick` is called, and
     /// treats [`CommitPolicy::Group`] like the default.
     pub commit: CommitPolicy,
-    /// The size of a segment file, in bytes. Default: 64 MiB. Range: 8 KiB to 4 GiB, a multiple of 8. A record or batch
-    /// that does not fit gets a larger segment for itself. Segments are also larger if copies of the state records
-    /// would fill more than half of them.
+    /// The size of a segment file, in bytes. Default: 64 MiB. Range: 8 KiB to 4 GiB, a multiple of 8. A
+    /// record or batch that does not fit gets a larger segment of its own. Segments are also larger if copies
+    /// of the state records would fill more than half of them.
     ///
-    /// The first segment of a log has at most 1 MiB. After each one that was at least half full, the size grows fourfold,
-    /// up to this value or an eighth of the disk, whichever is less. If a segment does not fit on the disk, the log starts
-    /// a smaller one.
+    /// The first segment of a log is at most 1 MiB. After each segment that was at least half full, the size
+    /// grows fourfold, up to this value or an eighth of the disk, whichever is less. If a segment does not
+    /// fit on the disk, the log starts a smaller one.
     pub segment_bytes: u64,
     /// Starts a new segment after this number of appends, even if the current one has free space. Meant for tests. A
     /// state record or snapshot mark counts as one append, and a batch as one per entry. Default: `None`, which starts
@@ -57,21 +57,22 @@ pub struct Options {
     /// The largest batch, in bytes. Each record counts with its header of 40 bytes, rounded up to a multiple of 8.
     /// Default: 64 MiB. Range: 64 bytes to 2 GiB.
     pub batch_bytes_max: u64,
-    /// Maximum number of bytes to buffer. The append that exceeds this number writes all buffered bytes to the file
-    /// before it returns. Default: 1 MiB. Range: 0 to 64 MiB; with 0, each append is written at once. Under
-    /// [`CommitPolicy::Group`], its `max_bytes` applies instead.
+    /// Maximum number of bytes to buffer. The append that exceeds this number writes all buffered bytes to
+    /// the file before it returns. Default: 1 MiB. Range: 0 to 64 MiB; with 0, each append is written
+    /// immediately. Under [`CommitPolicy::Group`], its `max_bytes` applies instead.
     pub buffer_bytes: usize,
     /// Which invalid bytes at the end of the log count as a torn write, so that opening drops them. Default:
     /// [`TailModel::Sector`].
     pub tail: TailModel,
-    /// Whether a background thread fills the file of the next segment with zeros. Default: `false`, so appends do it:
-    /// some of them also write up to 1 MiB of zeros. [`AsyncWal`](crate::AsyncWal) ignores this option.
+    /// Whether a background thread fills the file of the next segment with zeros. Default: `false`, in which
+    /// case some appends also write up to 1 MiB of zeros. [`AsyncWal`](crate::AsyncWal) ignores this option.
     ///
     /// Either way, the work starts when the current segment is half full, and needs disk space for one more segment.
     /// Closing the log removes the file. With the thread, the order of disk operations depends on the scheduler.
     ///
-    /// The option has an effect only under [`CommitPolicy::StrictSync`] and [`CommitPolicy::Group`], while the log grows
-    /// in small groups. In all other cases, a new segment is a pruned file or has no zeros, and takes no time to create.
+    /// The option has an effect only under [`CommitPolicy::StrictSync`] and [`CommitPolicy::Group`], while
+    /// the log grows in small groups. In all other cases, a new segment is a recycled file or is not
+    /// zero-filled, and takes no time to create.
     pub prepares_segments: bool,
     /// A callback for slow syncs. Default: `None`. [`AsyncWal`](crate::AsyncWal) has no clock and ignores this option.
     pub slow_sync: Option<SlowSync>,
@@ -247,8 +248,8 @@ pub enum CommitPolicy {
     /// Before a sync starts, other threads that are ready to append get to run, until `max_bytes` are buffered or no
     /// other thread appends.
     ///
-    /// This can help only while cores are free. On a busy machine, each yield gives away a whole time slice, and the rate
-    /// of appends can fall to a third of that under [`Self::StrictSync`].
+    /// This can help only while cores are free. On a busy machine, each yield gives up a whole time slice,
+    /// and the throughput can fall to a third of that under [`Self::StrictSync`].
     ///
     /// [`AsyncWal`](crate::AsyncWal) has one writer, and treats this policy like [`Self::StrictSync`].
     Group {
@@ -256,8 +257,8 @@ pub enum CommitPolicy {
         /// sync.
         max_bytes: usize,
     },
-    /// Appends return at once. A record becomes durable at most this duration after its append, plus the time of two
-    /// syncs, because an earlier one may still be running. Until then, a crash can lose it.
+    /// Appends return immediately. A record becomes durable at most this duration after its append, plus the
+    /// time of two syncs, because an earlier one may still be running. Until then, a crash can lose it.
     ///
     /// [`Wal`](crate::Wal) syncs on a background thread. [`AsyncWal`](crate::AsyncWal) syncs only if its `tick` is
     /// called regularly.
@@ -319,12 +320,12 @@ impl fmt::Debug for SlowSync {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TailModel {
-    /// Drops all bytes after the last valid record, unless no torn write explains them: a single bit has flipped, or
-    /// the defect is in a sector of 512 bytes that was provably written. Opening then fails, because the record was
-    /// probably durable and corrupted later. In a recycled segment, a lost sector can look like a flip. Opening then
-    /// corrects the bit if a second checksum confirms that, and reports
+    /// Drops all bytes after the last valid record, unless no torn write explains them: a single bit has
+    /// flipped, or the defect is in a sector of 512 bytes that was provably written. Opening then fails,
+    /// because the record was probably durable and corrupted later. In a recycled segment, a lost sector can
+    /// look like a flip. Opening then corrects the bit if a second checksum confirms that, and reports
     /// [`TailFound::CorrectedBit`](crate::TailFound::CorrectedBit).
-    /// [The tail rule](crate::guide::format#the-tail-rule) has the limits.
+    /// [The tail rule](crate::guide::format#the-tail-rule) describes the limits.
     Sector,
     /// Drops all bytes after the last valid record. If they are a durable record that was corrupted later, that record
     /// is lost without an error, unless a later record or `wal.meta` proves that it was durable.

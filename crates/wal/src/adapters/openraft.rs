@@ -25,10 +25,11 @@ use crate::options::Options;
 use crate::read::segment_index::StateRecord;
 use crate::record::NewRecord;
 
-/// A log store for openraft 0.9, with the feature `openraft`. It keeps no entry in memory, and blocks no task.
+/// A log store for openraft 0.9. It keeps no entries in memory, and never blocks a task. Requires the feature
+/// `openraft`.
 ///
-/// Pass it to `Raft::new`. A record is an entry in MessagePack with field names, under the entry's index. The state
-/// slots 1 and 2 hold the vote and the last purged id.
+/// Pass it to `Raft::new`. Each entry is stored under its index, encoded as MessagePack with field names. The
+/// state slots 1 and 2 hold the vote and the last purged id.
 ///
 /// The commit index is not stored, so the state machine catches up after a restart once a leader is known. A restarted
 /// leader must first win an election. `Raft::ensure_linearizable` therefore never returns before that catch-up, but a
@@ -49,7 +50,7 @@ impl<C> Debug for OpenraftStore<C> {
 }
 
 impl<C: RaftTypeConfig> OpenraftStore<C> {
-    /// Opens the log in `dir`, like [`Wal::open`]. A new log starts at index 0, whatever `options` say.
+    /// Opens the log in `dir`, like [`Wal::open`]. A new log starts at index 0, regardless of `options`.
     ///
     /// # Errors
     ///
@@ -71,7 +72,8 @@ impl<C: RaftTypeConfig> OpenraftStore<C> {
         Self { purge_gate: Some(Arc::new(move |index| Box::pin(gate(index)))), ..self }
     }
 
-    /// The log, for example to read its metrics or to close it. Only the store may change its entries.
+    /// Returns the underlying log, for example to read its metrics or to close it. Only the store may change
+    /// the log's entries.
     pub fn wal(&self) -> &SendWal {
         &self.wal
     }

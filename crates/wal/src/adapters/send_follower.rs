@@ -17,7 +17,8 @@ use crate::error::{Error, FollowError, ReadError, SyncError};
 use crate::log::commit::watchers::Watchers;
 use crate::record::Entry;
 
-/// Returns the durable entries of a log in order, and waits for new ones. Created by [`SendWal::follow`].
+/// A reader that tails a log: it returns the durable entries in order, and waits for new ones. Created by
+/// [`SendWal::follow`].
 #[derive(Debug)]
 pub struct SendFollower<D: Disk + Send + 'static = StdDisk> {
     wal: SendWal<D>,
@@ -55,7 +56,8 @@ impl<D: Disk + Send + 'static> SendFollower<D> {
         Self { wal, id, start: from, next: from, buffer: VecDeque::new(), truncations, has_waker: false }
     }
 
-    /// Returns the next entry, once it is durable. If the future is dropped, no entry is skipped.
+    /// Returns the next entry, once it is durable. Cancel-safe: if the future is dropped, no entry is
+    /// skipped.
     ///
     /// # Errors
     ///

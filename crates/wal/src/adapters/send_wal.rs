@@ -22,13 +22,14 @@ use crate::recovery::report::RecoveryReport;
 
 /// A handle to an open log for multi-threaded runtimes, such as tokio's. Its futures are `Send`, and none blocks.
 ///
-/// One thread of the log performs the changes, in the order in which their futures are first polled. Another performs
-/// the reads. Each change is durable on return, under every [`CommitPolicy`](crate::CommitPolicy), and concurrent
-/// appends share syncs. If a future is dropped, its change happens wholly or not at all.
+/// One thread of the log performs the changes, in the order in which their futures are first polled. Another
+/// performs the reads. Each change is durable on return, under every [`CommitPolicy`](crate::CommitPolicy),
+/// and concurrent appends share syncs. If a future is dropped, its change takes effect entirely or not at
+/// all.
 ///
-/// Clones are handles to the same log. Each reports [the loss of a ticket's record](crate::guide::durability#tickets)
-/// once. Dropping the last one returns at once, and the log's own thread
-/// [closes the log](crate::guide::durability#close-or-drop).
+/// Clones are handles to the same log. Each reports
+/// [the loss of a ticket's record](crate::guide::durability#tickets) once. Dropping the last handle returns
+/// immediately, and the log's own thread [closes the log](crate::guide::durability#close-or-drop).
 ///
 /// ```
 /// use samestep_wal::{Index, LogId, Options, SendWal};
@@ -85,7 +86,7 @@ impl<D: Disk> fmt::Debug for SendWal<D> {
 }
 
 impl SendWal {
-    /// Like [`Wal::open`].
+    /// Opens the log in `dir`. See [`Wal::open`].
     ///
     /// # Errors
     ///
@@ -99,7 +100,7 @@ impl SendWal {
 }
 
 impl<D: Disk + Send + 'static> SendWal<D> {
-    /// Like [`Wal::open_on`].
+    /// Opens the log on `disk`. See [`Wal::open_on`].
     ///
     /// # Errors
     ///
@@ -118,7 +119,7 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         Ok((Self { wal: Arc::new(wal), shared }, report))
     }
 
-    /// Like [`Wal::append`].
+    /// Appends one record, and returns its index once it is durable. See [`Wal::append`].
     ///
     /// # Errors
     ///
@@ -127,7 +128,8 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         self.append_batch(&[record.into()]).await
     }
 
-    /// Like [`Wal::append_batch`].
+    /// Appends `records` atomically, and returns the first index once all are durable. See
+    /// [`Wal::append_batch`].
     ///
     /// # Errors
     ///
@@ -143,7 +145,7 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         Ok(ticket.await.map_err(AppendError::from)??.await?)
     }
 
-    /// Like [`Wal::put_state`], for example for a Raft vote.
+    /// Stores a state record, such as a Raft vote, in `slot`. See [`Wal::put_state`].
     ///
     /// # Errors
     ///
@@ -152,7 +154,7 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         Ok(self.try_run(move |wal| wal.put_state_as(slot, &record, true)).await?)
     }
 
-    /// Like [`Wal::truncate_suffix`].
+    /// Removes the entries from `from` on. See [`Wal::truncate_suffix`].
     ///
     /// # Errors
     ///
@@ -161,7 +163,7 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         Ok(self.try_run(move |wal| wal.truncate_suffix_as(from, true)).await?)
     }
 
-    /// Like [`Wal::prune_through`].
+    /// Removes the entries up to and including `index`. See [`Wal::prune_through`].
     ///
     /// # Errors
     ///
@@ -170,7 +172,8 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         self.try_run(move |wal| wal.prune_through(index)).await
     }
 
-    /// Like [`Wal::entries`]. If appends of the range are in flight, waits until they are durable.
+    /// Reads the entries of `range`, like [`Wal::entries`]. If appends of the range are in flight, waits
+    /// until they are durable.
     ///
     /// # Errors
     ///
@@ -188,7 +191,7 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         )
     }
 
-    /// Like [`Wal::state`].
+    /// Returns the last state record in `slot`, if any. See [`Wal::state`].
     pub fn state(&self, slot: u16) -> Option<StateRecord> {
         self.wal.state(slot)
     }
@@ -198,8 +201,9 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         self.wal.indices()
     }
 
-    /// Runs any other call of the blocking API, in order with the changes. The commit policy decides about its
-    /// durability. Earlier appends are written first, so that a full disk can still refuse them.
+    /// Runs `call` with the blocking API, in order with the other changes. The commit policy determines when
+    /// the changes of `call` become durable. Earlier appends are written first, so that they can still fail
+    /// if the disk is full.
     ///
     /// # Panics
     ///
@@ -208,7 +212,7 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         self.enqueue_settled(call).await.unwrap_or_else(|inherited| panic!("{inherited}"))
     }
 
-    /// Like [`Wal::close`].
+    /// Makes all changes durable, and closes the log for all handles. See [`Wal::close`].
     ///
     /// # Errors
     ///

@@ -50,8 +50,8 @@ impl<D: Disk> Wal<D> {
     /// Removes the entries up to and including `index`, or all entries if the log ends earlier. Also deletes the files
     /// of segments without remaining entries, except for the newest segment.
     ///
-    /// On return, the removal and everything appended before it are durable. Other threads append while the files are
-    /// deleted.
+    /// On return, the removal and everything appended before it are durable. Other threads can append while
+    /// the files are deleted.
     ///
     /// This works on [a full disk](crate::guide::durability#a-full-disk), too.
     ///
@@ -83,8 +83,9 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// Removes all entries and continues at `first`: the next append gets that index, which may lie beyond the end of
-    /// the log. State records stay. The snapshot mark stays if the snapshot covers no entry from `first` on.
+    /// Removes all entries and continues at `first`: the next append gets that index, which may lie beyond
+    /// the end of the log. State records are kept. The snapshot mark is kept if the snapshot covers no entry
+    /// from `first` on.
     ///
     /// A replica calls this after it has installed a snapshot of all entries before `first`. The restart is atomic:
     /// after a crash, the log is either unchanged or restarted. The restart is durable on return. Tickets of entries
@@ -117,7 +118,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Makes everything durable and closes the log for all handles: their later calls fail. The files are
-    /// deterministic: the same calls on the same log leave the same bytes.
+    /// deterministic: the same calls on the same log produce the same bytes.
     ///
     /// # Errors
     ///

@@ -64,11 +64,11 @@ impl<D: Disk> fmt::Debug for Wal<D> {
 }
 
 impl Wal {
-    /// Opens the log in `dir`. If the directory has no log, opening creates one with the identity in
+    /// Opens the log in `dir`. If the directory contains no log, opening creates one with the identity in
     /// [`Options::log_id`] or [`Options::new_log_id`]. If neither is set, opening fails.
     ///
-    /// All entries that the log has after opening are durable. Opening reads the newest segment. If the log was not
-    /// closed, opening needs memory for that whole segment.
+    /// After opening, all entries in the log are durable. Opening reads the newest segment. If the log was
+    /// not closed, opening needs memory for that whole segment.
     ///
     /// A log on a full disk can also be opened, to read and prune it. The bytes of a torn write are then overwritten,
     /// instead of being kept in the old segment.
@@ -89,7 +89,8 @@ impl Wal {
         Self::open_on(StdDisk::new(dir), options)
     }
 
-    /// Opens the log in `dir`, whatever its identity. If the directory has no log, creates one with a random identity.
+    /// Opens the log in `dir`, regardless of its identity. If the directory contains no log, creates one with
+    /// a random identity.
     ///
     /// Uses the default options. To change them, call [`Self::open`] with [`Options::new_log_id`].
     ///
@@ -242,8 +243,9 @@ impl<D: Disk> Wal<D> {
         self.append_with_ticket(records, false)
     }
 
-    /// Stores `record` under the number `slot`, and replaces the record that was there. The payload can have at most 64
-    /// KiB. The last record of each slot survives every prune, because each new segment gets a copy.
+    /// Stores `record` under the number `slot`, and replaces the record that was there. The payload is
+    /// limited to 64 KiB. The last record of each slot survives every prune, because each new segment gets a
+    /// copy.
     ///
     /// By default, the record is durable when the call returns. [`CommitPolicy`] can change that.
     ///
@@ -264,9 +266,9 @@ impl<D: Disk> Wal<D> {
         self.put_state_as(slot, record, self.is_durable_on_return())
     }
 
-    /// Makes all changes durable whose calls have returned `Ok`, through any handle. If
-    /// [a full disk](crate::guide::durability#tickets) has removed the record of a ticket that has not returned that
-    /// error, the call fails once.
+    /// Makes every change durable whose call has returned `Ok`, through any handle. If
+    /// [a full disk](crate::guide::durability#tickets) has withdrawn a ticket's record, and the ticket has
+    /// not reported that error, this call fails once.
     ///
     /// ```
     /// # use samestep_wal::*;

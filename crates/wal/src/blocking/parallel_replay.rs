@@ -18,7 +18,8 @@ use crate::read::span::Span;
 use crate::record::EntryRef;
 
 impl<D: Disk + Send> Wal<D> {
-    /// Calls `visit` with the entries of [`Self::reader`] for `from`, until `visit` returns `Break`.
+    /// Replays the log from entry `from`, with several threads reading ahead. Calls `visit` with each entry
+    /// that [`Self::reader`] would return, until `visit` returns `Break`.
     ///
     /// `threads` threads read and verify one segment each, ahead of `visit`. They end before the call returns. `visit`
     /// runs on the caller's thread and gets the same entries in the same order as from [`Self::reader`]. Memory use per

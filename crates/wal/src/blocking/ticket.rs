@@ -104,7 +104,8 @@ impl<D: Disk> Ticket<D> {
         self.indices.start
     }
 
-    /// Returns without waiting: `Some(Ok(_))` if the record is durable, `None` if that is not known yet.
+    /// Checks the record's durability without waiting. Returns `Some(Ok(_))` if the record is durable, and
+    /// `None` if the outcome is not known yet.
     ///
     /// # Errors
     ///
@@ -132,9 +133,9 @@ impl<D: Disk> Ticket<D> {
     /// See [`SyncError`]. After an error, the record is not known to be durable. Once a truncation has removed the
     /// record, the result is [`SyncError::Truncated`], even if the record was durable before.
     ///
-    /// After [`SyncError::NoSpace`] or [`SyncError::Refused`], neither the record nor a later one is part of the log,
-    /// unless [an acknowledged change keeps them there](crate::guide::durability#tickets). [`Self::try_outcome`] then
-    /// returns no error, and another wait repeats the write.
+    /// After [`SyncError::NoSpace`] or [`SyncError::Refused`], neither the record nor a later one is part of
+    /// the log, unless [an acknowledged change keeps them there](crate::guide::durability#tickets).
+    /// [`Self::try_outcome`] then returns no error, and another wait retries the write.
     pub fn wait(&self) -> Result<Index, SyncError> {
         let shared = &self.inner.shared;
         shared.owner.check()?;

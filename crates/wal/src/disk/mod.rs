@@ -34,9 +34,10 @@ pub trait Disk {
     ///
     /// # Errors
     ///
-    /// Returns the operating system's error. The kind must be exact: `NotFound` for a missing file, `WouldBlock` for
-    /// a lock that is held, `TimedOut` if the writes of its former holder do not end, and `StorageFull` or
-    /// `QuotaExceeded` if there is no space. Repeat interrupted calls instead of reporting them.
+    /// Returns the operating system's error. The kind must be exact: `NotFound` for a missing file,
+    /// `WouldBlock` for a lock that is held, `TimedOut` if the writes of its former holder do not complete,
+    /// and `StorageFull` or `QuotaExceeded` if there is no space. Retry a call that fails with `EINTR`
+    /// instead of reporting it.
     fn perform(&mut self, op: &mut Op) -> io::Result<u64>;
 
     /// Returns another handle to the same directory, without open files and without the lock. The new handle is used to
@@ -57,7 +58,8 @@ pub trait Disk {
         None
     }
 
-    /// Whether this disk performs the hidden variants of [`Op`], with which a log writes directly and recycles files.
+    /// Whether this disk performs the hidden variants of [`Op`], which the log needs for direct I/O and for
+    /// recycling files.
     #[doc(hidden)]
     fn has_block_ops(&self) -> bool {
         false

@@ -27,12 +27,12 @@ mod blocks;
 /// The first operation opens the directory. From then on, the disk and its readers use that directory, even if it is
 /// renamed or the process changes its working directory.
 ///
-/// Durability relies on the kernel. When `fdatasync` returns, the file's data and length must be on the medium. When
-/// `fsync` of a directory returns, the names of its files must be on the medium, too.
+/// Durability relies on the kernel. When `fdatasync` returns, the file's data and length must be on the
+/// medium. When `fsync` of a directory returns, its directory entries must be on the medium, too.
 ///
-/// On Linux, durable groups are written with `O_DIRECT`, if the file system accepts that. They have `O_DSYNC` on file
-/// systems that are known to honour it, and are followed by `fdatasync` on others. A [`Disk`] that wraps this one gets
-/// plain writes and syncs, and its log recycles no files.
+/// On Linux, durable groups are written with `O_DIRECT`, if the file system accepts that. They use `O_DSYNC`
+/// on file systems that are known to honour it, and are followed by `fdatasync` on others. A [`Disk`] that
+/// wraps this one gets plain writes and syncs, and its log recycles no files.
 #[derive(Debug)]
 pub struct StdDisk {
     directory: LazyDirectory,

@@ -85,7 +85,7 @@ macro_rules! any {
 }
 
 impl Error {
-    /// Whether the disk is full. The call can be repeated after space is freed.
+    /// Whether the disk is full. The call can be retried after space is freed.
     pub fn is_no_space(&self) -> bool {
         match self {
             Self::Open(error) => matches!(error, OpenError::NoSpace(_)),

@@ -66,7 +66,7 @@ pub enum DamageKind {
     Payload,
     /// The indices of the entries are not consecutive, or a truncation removes entries that are not in its segment.
     Sequence,
-    /// The log recorded that it was durable up to a position, but that position is inside a record.
+    /// The log recorded a durable position that lies inside a record.
     Promise,
 }
 

@@ -27,12 +27,12 @@ pub enum OpenError {
     /// The log is open in another process, or through another handle in this one. Try again when it is closed.
     #[error("the log is already open, in another process or through another handle: close it there first")]
     Locked,
-    /// The log's former owner has ended without a close, and one of its writes has not ended within 10 s. Nothing was
-    /// written. Try again when the disk responds.
+    /// The log's previous owner exited without closing it, and one of its writes did not complete within 10
+    /// s. Nothing was written. Try again when the disk responds.
     #[error("a write of the log's former owner has not ended within 10 s: check the disk, and try again")]
     LockTimeout,
-    /// A file does not belong to the log that [`Options::log_id`](crate::Options::log_id) names, or the directory has
-    /// files of two logs. Nothing was written.
+    /// A file does not belong to the log that [`Options::log_id`](crate::Options::log_id) names, or the
+    /// directory contains files of two logs. Nothing was written.
     #[error("{file} belongs to log {found}, not to {expected}: open another directory, or restore the file")]
     WrongLog {
         /// The file with the other identity.
@@ -56,8 +56,9 @@ pub enum OpenError {
     /// Restore the file, or drop the corrupt part with `samestep-wal repair`.
     #[error(transparent)]
     Corrupt(#[from] Damage),
-    /// The last record is either a torn write, or was durable and corrupted later. One flipped bit would explain the
-    /// defect, but the record also has a disk sector of zeros, as a torn write does. Nothing was written.
+    /// The last record is either a torn write, or was durable and corrupted later. One flipped bit would
+    /// explain the defect, but the record also contains a disk sector of zeros, as a torn write does. Nothing
+    /// was written.
     ///
     /// To drop the record, open the log with [`TailModel::Evidence`](crate::TailModel::Evidence). Its bytes stay in the
     /// old segment.
@@ -136,9 +137,10 @@ pub enum AppendError {
     /// The record was created with [`with_index`](crate::NewRecord::with_index), but that is not the next index of the
     /// log. Nothing was changed, and the log is usable.
     ///
-    /// A call that is durable on return fails this way only once the entries before `expected` are durable. So after a
-    /// timeout, a retry learns the outcome of its first try. If several callers append, the entry at `found` may be that
-    /// of another one: read it before you confirm the retry.
+    /// A call that is durable on return fails this way only once the entries before `expected` are durable.
+    /// So after a timeout, a retry reveals the outcome of the first attempt. If several callers append, the
+    /// entry at `found` may belong to another caller: read it before you treat the first attempt as
+    /// successful.
     #[error("the record requires index {found}, but the log continues at index {expected}: {}", index_advice(*.expected, *.found))]
     Index {
         /// The index that the next record gets.
@@ -416,8 +418,8 @@ pub enum SnapshotError {
         "the call was refused, but the log is still usable: fix the cause, such as file permissions, and repeat the call"
     )]
     Refused(#[source] DiskError),
-    /// The disk failed, now or earlier, and the new snapshot mark may or may not be stored. Open the log again to
-    /// continue: [`Wal::snapshot`](crate::Wal::snapshot) then returns the mark that the log has.
+    /// The disk failed, now or earlier, and the new snapshot mark may or may not be stored. Open the log
+    /// again to continue: [`Wal::snapshot`](crate::Wal::snapshot) then returns the stored mark.
     #[error("{}", .0.poison_message())]
     Poisoned(#[source] DiskError),
     /// The log was closed through another handle. Nothing was changed. Open the log again to continue.

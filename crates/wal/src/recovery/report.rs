@@ -12,9 +12,9 @@ pub struct RecoveryReport {
     pub outcome: OpenOutcome,
     /// The kind of bytes that follow the last complete record.
     pub tail: TailFound,
-    /// Number of invalid bytes after the last complete record, which opening dropped. They are a torn write, or
-    /// [corruption that looks like one](crate::guide::format#the-tail-rule). So a replica that finds any cannot be sure
-    /// that it has all records which it has acknowledged.
+    /// Number of invalid bytes after the last complete record, which opening dropped. They are a torn write,
+    /// or [corruption that looks like one](crate::guide::format#the-tail-rule). So a replica that finds any
+    /// may have lost records that it has acknowledged.
     ///
     /// The bytes stay in the old segment's file until the segment is pruned, except those that may belong to a pruned
     /// record. On a full disk, they are overwritten with zeros instead.

@@ -10,7 +10,7 @@ use crate::op::{DiskError, FileName};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Finding {
-    /// The file with the problem. `None` for [`Problem::ForeignName`], which has the name itself.
+    /// The file with the problem. `None` for [`Problem::ForeignName`], which contains the name itself.
     pub file: Option<FileName>,
     /// The offset of the first affected byte in the file. 0 if the problem has no single offset.
     pub offset: u64,
@@ -187,7 +187,7 @@ pub enum Problem {
     NeverActivated,
     /// The file belongs to a pruned segment. The next open removes it.
     Pruned,
-    /// The directory has a file that does not belong to a log.
+    /// The directory contains a file that does not belong to a log.
     ForeignName {
         /// The name of the file.
         name: String,

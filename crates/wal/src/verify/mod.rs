@@ -75,7 +75,7 @@ pub enum Depth {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Summary {
-    /// The identity of the log, if any file has it.
+    /// The identity of the log, if any file contains it.
     pub log_id: Option<LogId>,
     /// A summary of each segment file, oldest first.
     pub segments: Vec<SegmentSummary>,

@@ -13,15 +13,16 @@ use crate::async_wal::LocalWal;
 /// On a [`LocalWal`], Raft continues while the log syncs. Each change takes effect in memory at once, so call
 /// `RawNode::advance_append_async` after the changes of a `Ready`. [`Self::flush`] then makes them durable.
 impl<S: StorageProvider> RaftRsStore<LocalWal<S>> {
-    /// Like the blocking form, but keeps the entries that `snapshot` covers. Reads all later entries, because Raft
-    /// cannot wait for those that it applies. The log's `batch_bytes_max` must be at least 1 MiB.
+    /// Creates a store on `wal`. Unlike the blocking store, it keeps the entries that `snapshot` covers.
+    /// Loads all later entries into memory, because Raft reads the entries to apply synchronously. The log's
+    /// `batch_bytes_max` must be at least 1 MiB.
     pub async fn open(wal: LocalWal<S>, snapshot: Snapshot) -> raft::Result<Self> {
         let mut core = Core::open(wal, snapshot).await?;
         core.staged = Some(Staged::default());
         Ok(Self::new(core))
     }
 
-    /// Appends `entries`. They replace those with the same or a higher index.
+    /// Appends `entries`, and replaces any existing entries with the same or a higher index.
     pub fn append(&mut self, entries: &[Entry]) -> raft::Result<()> {
         complete(self.core.append(entries))
     }
@@ -36,26 +37,29 @@ impl<S: StorageProvider> RaftRsStore<LocalWal<S>> {
         complete(self.core.install(snapshot))
     }
 
-    /// Takes this node's own snapshot, which the application has made durable. Prunes the entries that it covers, except
-    /// those from `first_kept` on. A follower that lacks only kept entries needs no snapshot.
+    /// Records a local snapshot, which the application has made durable. Prunes the entries that the snapshot
+    /// covers, except those from `first_kept` on. A follower that lacks only these retained entries can catch
+    /// up without a snapshot.
     pub fn compact(&mut self, snapshot: Snapshot, first_kept: u64) -> raft::Result<()> {
         complete(self.core.compact(snapshot, first_kept))
     }
 
-    /// Returns a future that makes all changes so far durable. Afterwards, call `RawNode::on_persist_ready`, and send
-    /// the persisted messages. The future must succeed before the next one is polled. Otherwise, open the log again.
+    /// Returns a future that makes all changes so far durable. Afterwards, call `RawNode::on_persist_ready`,
+    /// and send the persisted messages. The future must succeed before the next flush is polled. If it does
+    /// not, reopen the log.
     pub fn flush(&mut self) -> impl Future<Output = raft::Result<()>> + use<S> {
         let staged = self.core.staged.replace(Staged::default());
         staged.expect("a store on a `LocalWal` must stage its changes").write(self.core.log.clone())
     }
 
-    /// Lets the entries up to `index` leave the memory. Call it after `RawNode::advance_apply_to(index)`.
+    /// Allows the store to evict the entries up to `index` from memory. Call it after
+    /// `RawNode::advance_apply_to(index)`.
     pub fn set_applied(&mut self, index: u64) {
         self.core.memory.release_through(index);
     }
 
-    /// If Raft wants old entries for a slow follower, returns a future that reads them. Pass its entries to
-    /// [`Self::offer`], and then its context to `RawNode::on_entries_fetched`.
+    /// If Raft has requested old entries for a slow follower, returns a future that reads them. Pass its
+    /// entries to [`Self::offer`], and then its context to `RawNode::on_entries_fetched`.
     pub fn fetch(
         &mut self,
     ) -> Option<impl Future<Output = raft::Result<(Vec<Entry>, GetEntriesContext)>> + use<S>> {
@@ -75,7 +79,7 @@ impl<S: StorageProvider> RaftRsStore<LocalWal<S>> {
         })
     }
 
-    /// Keeps the entries of [`Self::fetch`] in memory, in place of the earlier ones.
+    /// Caches the entries that [`Self::fetch`] has read, and evicts the previously offered entries.
     pub fn offer(&mut self, entries: Vec<Entry>) {
         self.fetched.clear();
         self.fetched.extend((!entries.is_empty()).then_some(entries));

@@ -20,23 +20,28 @@ mod staged;
 use self::backend::complete;
 use self::durable::Core;
 
-/// A log store for raft-rs 0.7, with the feature `raft-rs`. `L` is a [`Wal`], or an [`AsyncWal`] with the same methods
-/// as futures. With a [`LocalWal`], Raft continues while the log syncs: see [`Self::flush`]. The crate
-/// `samestep-replica` is a whole node on that form.
+/// A log store for raft-rs 0.7. Requires the feature `raft-rs`.
 ///
-/// Open a `Wal` or an `AsyncWal` with [`CommitPolicy::NoSync`](crate::CommitPolicy::NoSync). For each `Ready`, store its snapshot, its
-/// entries and its hard state, in this order, and then call `sync` once. After an error of the log, open it again.
+/// `L` is a [`Wal`], or an [`AsyncWal`], which provides the same methods as async functions. With a
+/// [`LocalWal`], Raft continues while the log syncs: see [`Self::flush`]. The crate `samestep-replica` builds
+/// a complete node on that variant.
 ///
-/// The application stores its snapshots, and passes the newest to `open`. Its metadata has the membership. Before the
-/// first one, pass a snapshot at index 0 with the initial voters. A member that was added after the newest snapshot
-/// needs a newer one: check [`Self::wants_snapshot`] after each `Ready`.
+/// Open a `Wal` or an `AsyncWal` with [`CommitPolicy::NoSync`](crate::CommitPolicy::NoSync). For each
+/// `Ready`, store its snapshot, its entries and its hard state, in this order, and then call `sync` once. If
+/// the log returns an error, reopen it.
 ///
-/// Each call checks its argument against the log and the hard state before it changes anything. It fails instead of
-/// removing a committed entry, leaving a gap, or taking back a term, a vote or a commit. The store then stays usable.
+/// The application stores its snapshots, and passes the newest to `open`. The snapshot's metadata contains
+/// the membership. Before the first snapshot exists, pass a snapshot at index 0 with the initial voters. A
+/// member that was added after the newest snapshot needs a newer snapshot: check [`Self::wants_snapshot`]
+/// after each `Ready`.
 ///
-/// The store keeps that snapshot, the first index of each term and the newest entries in memory: 1 MiB of them, and on
-/// an async log all that are not applied. A record is an entry's data, with its term in `aux`. State slot 1 has the
-/// hard state.
+/// Each call checks its argument against the log and the hard state before it changes anything. It fails
+/// instead of removing a committed entry, leaving a gap, or reverting a term, a vote or a commit. The store
+/// then stays usable.
+///
+/// The store keeps the newest snapshot, the first index of each term and the newest 1 MiB of entries in
+/// memory. On an async log, it also keeps all unapplied entries. Each record contains an entry's data, with
+/// the term in `aux`. State slot 1 stores the hard state.
 ///
 /// ```
 /// use raft::{Config, RawNode, eraftpb::Snapshot};
@@ -85,13 +90,13 @@ struct Wanted {
 }
 
 impl<D: Disk> RaftRsStore<Wal<D>> {
-    /// Takes over `wal`, and removes the entries that `snapshot` covers or replaces. Fails if entries after it are
-    /// pruned, or if it contradicts a committed entry.
+    /// Creates a store on `wal`, and removes the entries that `snapshot` covers or replaces. Fails if entries
+    /// after the snapshot are pruned, or if the snapshot contradicts a committed entry.
     pub fn open(wal: Wal<D>, snapshot: Snapshot) -> raft::Result<Self> {
         complete(Core::open(wal, snapshot)).map(Self::new)
     }
 
-    /// Appends `entries`. They replace those with the same or a higher index.
+    /// Appends `entries`, and replaces any existing entries with the same or a higher index.
     pub fn append(&mut self, entries: &[Entry]) -> raft::Result<()> {
         complete(self.core.append(entries))
     }
@@ -111,20 +116,21 @@ impl<D: Disk> RaftRsStore<Wal<D>> {
         complete(self.core.install(snapshot))
     }
 
-    /// Prunes the entries that this node's own snapshot covers, which the application has made durable.
+    /// Prunes the entries that a local snapshot covers. The application must have made the snapshot durable.
     pub fn compact(&mut self, snapshot: Snapshot) -> raft::Result<()> {
         complete(self.core.compact(snapshot, u64::MAX))
     }
 }
 
 impl<S: StorageProvider> RaftRsStore<AsyncWal<S>> {
-    /// Like the blocking form. Reads all entries after `snapshot`, because Raft cannot wait for those that it applies.
+    /// Creates a store on `wal`, like the blocking store's `open`. Loads all entries after `snapshot` into
+    /// memory, because Raft reads the entries to apply synchronously.
     pub async fn open(wal: AsyncWal<S>, snapshot: Snapshot) -> raft::Result<Self> {
         wal.spend_budget().await;
         Core::open(wal, snapshot).await.map(Self::new)
     }
 
-    /// Appends `entries`. They replace those with the same or a higher index.
+    /// Appends `entries`, and replaces any existing entries with the same or a higher index.
     pub async fn append(&mut self, entries: &[Entry]) -> raft::Result<()> {
         self.core.log.spend_budget().await;
         self.core.append(entries).await
@@ -146,13 +152,14 @@ impl<S: StorageProvider> RaftRsStore<AsyncWal<S>> {
         self.core.install(snapshot).await
     }
 
-    /// Prunes the entries that this node's own snapshot covers, which the application has made durable.
+    /// Prunes the entries that a local snapshot covers. The application must have made the snapshot durable.
     pub async fn compact(&mut self, snapshot: Snapshot) -> raft::Result<()> {
         self.core.log.spend_budget().await;
         self.core.compact(snapshot, u64::MAX).await
     }
 
-    /// Lets the entries up to `index` leave the memory. Call it after `RawNode::advance_apply_to(index)`.
+    /// Allows the store to evict the entries up to `index` from memory. Call it after
+    /// `RawNode::advance_apply_to(index)`.
     pub fn set_applied(&mut self, index: u64) {
         self.core.memory.release_through(index);
     }
@@ -177,7 +184,8 @@ impl<S: StorageProvider> RaftRsStore<AsyncWal<S>> {
 }
 
 impl<L> RaftRsStore<L> {
-    /// Whether a follower needs a newer snapshot than the store has, for example one whose membership includes it.
+    /// Whether a follower needs a newer snapshot than the store's, for example one whose membership includes
+    /// that follower.
     ///
     /// If so, make a snapshot at the applied index, with the membership at that index, and pass it to `compact`. Until
     /// then, the store offers that follower no snapshot, and Raft asks again.
@@ -185,12 +193,13 @@ impl<L> RaftRsStore<L> {
         self.core.memory.wants_snapshot.get()
     }
 
-    /// The log, for example for its metrics. Do not change its entries or its state slot 1.
+    /// Returns the underlying log, for example to read its metrics. Do not change its entries or its state
+    /// slot 1.
     pub fn log(&self) -> &L {
         &self.core.log
     }
 
-    /// Returns the log, so that you can close it. A `RawNode` has its store in `raft.r.raft_log.store`.
+    /// Returns the log, so that you can close it. A `RawNode` keeps its store in `raft.r.raft_log.store`.
     pub fn into_log(self) -> L {
         self.core.log
     }

@@ -14,7 +14,7 @@ use crate::log::follow::Follow;
 use crate::op::Op;
 use crate::record::Entry;
 
-/// Returns the durable entries of a log in order, and waits for new ones. Created by
+/// A reader that tails a log: it returns the durable entries in order, and waits for new ones. Created by
 /// [`LocalWal::follow`](crate::LocalWal::follow).
 pub struct LocalFollower<S: StorageProvider> {
     shared: Rc<Shared<S>>,
@@ -39,7 +39,8 @@ impl<S: StorageProvider> LocalFollower<S> {
         Self { follow, reader: Reader::new(&shared), shared }
     }
 
-    /// Returns the next entry, once it is durable. If the future is dropped, no entry is skipped.
+    /// Returns the next entry, once it is durable. Cancel-safe: if the future is dropped, no entry is
+    /// skipped.
     ///
     /// # Errors
     ///

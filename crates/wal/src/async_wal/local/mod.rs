@@ -66,25 +66,28 @@ use state::{Change, Exclusive, Request, State};
 ///
 /// # Order and durability
 ///
-/// Changes take effect in the order in which their futures are first polled. Each change is durable on return, under
-/// every [`CommitPolicy`]. Concurrent appends and state records form a *group*, which shares one write and one sync.
-/// The next group fills while one is on the disk. Reads and followers return only durable entries, and delay no change.
-/// A prune or a truncation waits for the changes before it, and later changes wait for it. To wait for the appends
-/// that have an index, call [`Self::wait_durable`] for the last index of [`Self::indices`].
+/// Changes take effect in the order in which their futures are first polled. Each change is durable on
+/// return, under every [`CommitPolicy`]. Concurrent appends and state records form a *group*, which shares
+/// one write and one sync. The next group fills while the previous one is being written. Reads and followers
+/// return only durable entries, and never delay a change. A prune or a truncation waits for the changes
+/// before it, and later changes wait for it. To wait for the appends that have an index, call
+/// [`Self::wait_durable`] for the last index of [`Self::indices`].
 ///
 /// If a sync fails, each change of its group and all later ones return `Poisoned`. So does a write beyond
-/// `RLIMIT_FSIZE` (`EFBIG`). If the disk is full, the refused change and the unwritten changes that have joined a group
-/// return `NoSpace`. They are removed, and the log stays usable. An append that was still waiting behind them can
-/// succeed, so records that depend on each other need one batch, or [`NewRecord::with_index`].
+/// `RLIMIT_FSIZE` (`EFBIG`). If the disk is full, the failed change and the unwritten changes that have
+/// joined a group return `NoSpace`. They are removed, and the log stays usable. A later append that was still
+/// queued can succeed, so append records that depend on each other as one batch, or use
+/// [`NewRecord::with_index`].
 ///
 /// # Timeouts and dropped futures
 ///
-/// Any future may be dropped, or kept and never polled again. Its change then happens wholly or not at all, and no
-/// other call is affected. So after a timeout, the record may still become durable, and a retry may append it twice.
-/// To prevent that, put a request id into the record, or give it a required index with [`NewRecord::with_index`].
-/// A dropped append that has not joined a group yet is cancelled.
+/// Any future may be dropped, or kept and never polled again. Its change then takes effect entirely or not at
+/// all, and no other call is affected. So after a timeout, the record may still become durable, and a retry
+/// may append it twice. To prevent that, put a request id into the record, or give it a required index with
+/// [`NewRecord::with_index`]. A dropped append that has not joined a group yet is cancelled.
 ///
-/// The retry then returns [`AppendError::Index`] once the first try is durable, or the failure of the first try.
+/// The retry then returns [`AppendError::Index`] once the first attempt is durable, or the error of the first
+/// attempt if that fails.
 ///
 /// # Memory
 ///
@@ -96,13 +99,13 @@ use state::{Change, Exclusive, Request, State};
 /// # The log's task
 ///
 /// One task of the log performs the writes and syncs. The log has no thread, and reads the time only through
-/// [`TaskProvider::clock_now`], so a simulated run repeats exactly. It ignores [`Options::prepares_segments`].
-/// If the task is cancelled, for example
-/// because its runtime ends, each change returns `Poisoned`.
+/// [`TaskProvider::clock_now`], so a simulated run is deterministic. It ignores
+/// [`Options::prepares_segments`]. If the task is cancelled, for example because its runtime ends, each
+/// change returns `Poisoned`.
 ///
-/// Dropping the last handle loses no change that has returned `Ok`. If the task is writing, it finishes first, and the
-/// log stays locked until then. To open the log again at once, call [`Self::close`].
-/// Followers do not keep the log open. As after `close`, they return `Closed`, even if they have not read all entries.
+/// Dropping the last handle loses no change that has returned `Ok`. If the task is writing, it finishes
+/// first, and the log stays locked until then. To reopen the log immediately, call [`Self::close`]. Followers
+/// do not keep the log open. As after `close`, they return `Closed`, even if they have not read all entries.
 pub struct LocalWal<S: StorageProvider> {
     shared: Rc<Shared<S>>,
 }
@@ -192,9 +195,9 @@ impl<S: StorageProvider> LocalWal<S> {
         self.shared.call(|state| state.enqueue(request)).await.map_err(TruncateError::from)?.map(drop)
     }
 
-    /// Removes the entries up to and including `index`, like [`AsyncWal::prune_through`]. Reads and followers do
-    /// not keep the space of a removed segment, even if they are idle: the log closes their files. Those that still
-    /// need a removed entry return `Pruned`.
+    /// Removes the entries up to and including `index`, like [`AsyncWal::prune_through`]. The log closes the
+    /// removed segments' files, so not even an idle reader or follower keeps their space allocated. A reader
+    /// or follower that still needs a removed entry returns `Pruned`.
     ///
     /// # Errors
     ///
@@ -257,7 +260,7 @@ impl<S: StorageProvider> LocalWal<S> {
     ///
     /// # Errors
     ///
-    /// See [`ReadError`]. The call fails if the range is not wholly in the log, or if an entry is corrupt.
+    /// See [`ReadError`]. The call fails if the range is not entirely in the log, or if an entry is corrupt.
     pub async fn entries(&self, range: Range<Index>, bytes_max: u64) -> Result<Vec<Entry>, ReadError> {
         self.shared.enter().await?;
         let reader = Reader::new(&self.shared);
@@ -307,8 +310,8 @@ impl<S: StorageProvider> LocalWal<S> {
         self.shared.state().log.metrics().clone()
     }
 
-    /// The indices of all entries, including those whose appends are in flight. An append that waits behind a full
-    /// group, a new segment, a prune or a truncation has no index yet.
+    /// The indices of all entries, including those whose appends are in flight. An append that is still
+    /// queued, because of a full group, a rotation, a prune or a truncation, has no index yet.
     pub fn indices(&self) -> Range<Index> {
         let log = &self.shared.state().log;
         log.live_first()..log.next_index()

@@ -10,10 +10,10 @@ use crate::log::next_op::InFlight;
 use crate::options::SlowSync;
 use crate::record::NewRecord;
 
-/// A copy of the counters and histograms of a log, returned by [`Wal::metrics`](crate::Wal::metrics) and
+/// A snapshot of the counters and histograms of a log, returned by [`Wal::metrics`](crate::Wal::metrics) and
 /// [`LocalWal::metrics`](crate::LocalWal::metrics). They start at 0 when the log is opened.
 ///
-/// Counts and sums never decrease. So the difference between two copies describes the time between them.
+/// Counts and sums never decrease. So the difference between two snapshots describes the time between them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Metrics {
@@ -23,7 +23,8 @@ pub struct Metrics {
     pub appended_bytes: u64,
     /// Number of segments started. This includes the first segment of a new log, and a segment that a recovery started.
     pub rotations: u64,
-    /// Number of operations on files that have ended. If it stays the same while an append waits, the disk hangs.
+    /// Number of completed file operations. If it does not increase while an append waits, the disk is
+    /// stalled.
     pub operations: u64,
     /// 1 if opening had to recover the log, otherwise 0.
     pub recoveries: u64,
