@@ -18,7 +18,7 @@ pub enum StartError {
         /// The error of `io_uring_setup`.
         source: io::Error,
     },
-    /// The administrator switched io_uring off: `/proc/sys/kernel/io_uring_disabled` is 1 or 2.
+    /// The administrator disabled io_uring: `/proc/sys/kernel/io_uring_disabled` is 1 or 2.
     #[error(
         "io_uring is switched off by the administrator ({source}): kernel.io_uring_disabled is {value}; \
          set that value to 0 for all users, or to 1 for the group in kernel.io_uring_group, or use the threads driver \
@@ -69,7 +69,7 @@ pub enum StartError {
         /// The numbers of the processors that this process may use, such as `0-3,8`.
         usable: String,
     },
-    /// A step of the start failed that no other variant describes, for example creating a thread or an eventfd.
+    /// Another startup step failed, for example creating a thread or an eventfd.
     #[error("the runtime did not start: it could not {what} ({source})")]
     Refused {
         /// The step that failed, as a phrase such as `create an eventfd`.

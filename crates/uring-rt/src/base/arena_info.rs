@@ -9,7 +9,7 @@ pub enum HugePages {
     /// Normal pages, of 4 KiB on most machines.
     #[default]
     None,
-    /// Transparent huge pages: the kernel uses huge pages where it has free ones, and normal pages elsewhere.
+    /// Transparent huge pages: the kernel uses huge pages if any are free, and normal pages otherwise.
     WherePossible,
     /// Huge pages that the administrator has reserved (`/proc/sys/vm/nr_hugepages`). If too few are free, the arena is
     /// created as with [`Self::WherePossible`].
@@ -28,8 +28,8 @@ pub struct ArenaInfo {
     pub bytes: usize,
     /// Whether the arena is registered with the kernel, or the reason why not.
     pub registration: Registration,
-    /// The kind of pages that the arena got. [`WherePossible`](HugePages::WherePossible) does not guarantee huge pages:
-    /// the kernel does not report which it used.
+    /// The kind of pages that back the arena. [`WherePossible`](HugePages::WherePossible) does not guarantee
+    /// huge pages: the kernel does not report which it used.
     pub huge_pages: HugePages,
     /// The limit on locked memory (`RLIMIT_MEMLOCK`) when the arena was created, in bytes. It applies only to users
     /// without `CAP_IPC_LOCK`. `None` if there is no limit, or no arena yet.
@@ -54,7 +54,8 @@ pub enum Registration {
     NoRing,
     /// The arena is not registered, because the limit on locked memory is too low even for 64 KiB.
     NoLockedMemory,
-    /// The arena is not registered, because the kernel refused it for a reason other than the limit on locked memory.
+    /// The arena is not registered, because the kernel rejected the registration for a reason other than the
+    /// limit on locked memory.
     Refused,
     /// There is no arena, because the system has no memory for it. Buffers come from the heap.
     NoMemory,

@@ -60,8 +60,8 @@ impl RuntimeInfo {
     }
 
     /// The maximum number of kernel threads that do blocking work for the shard's rings, as set by
-    /// [`RuntimeBuilder::kernel_workers`](crate::RuntimeBuilder::kernel_workers). `None` if the kernel refused the
-    /// limit, or on the threads driver.
+    /// [`RuntimeBuilder::kernel_workers`](crate::RuntimeBuilder::kernel_workers). `None` if the kernel
+    /// rejected the limit, or on the threads driver.
     pub fn workers_max(&self) -> Option<u32> {
         self.workers_max
     }
@@ -151,8 +151,8 @@ impl fmt::Display for DeviceInfo {
     }
 }
 
-/// Whether reads and writes of a file are polled, or the reason why not. To poll means to ask the device for
-/// completions, instead of waiting for its interrupts.
+/// Whether reads and writes of a file are polled, or the reason why not. With polled I/O, the shard checks
+/// the device for completions instead of waiting for interrupts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Polling {
@@ -168,8 +168,8 @@ pub enum Polling {
     NoPollQueue,
     /// The file system has no block device, as with tmpfs or a network file system.
     NoDevice,
-    /// The device or its file system refused a polled operation. The runtime repeated that operation without polling,
-    /// and no longer polls the device.
+    /// The device or its file system rejected a polled operation. The runtime retried that operation without
+    /// polling, and no longer polls the device.
     Refused,
 }
 
@@ -240,13 +240,13 @@ pub enum Feature {
     /// The ring's descriptor is registered, so the kernel need not look it up at each `io_uring_enter` (since Linux
     /// 5.18).
     RegisteredRing,
-    /// A sleeping shard does not count as waiting for a disk in the system's statistics (`ENTER_NO_IOWAIT`, since Linux
-    /// 6.15).
+    /// The kernel does not account a sleeping shard's time as iowait (`ENTER_NO_IOWAIT`, since Linux 6.15).
     NoIoWait,
     /// The kernel picks a buffer for received data when the data arrives, from a shared queue of buffers (since Linux
     /// 5.19).
     BufferRing,
-    /// Other threads wake a sleeping shard by a message to its ring (`REGISTER_SEND_MSG_RING`, since Linux 6.13).
+    /// Other threads wake a sleeping shard by sending a message to its ring (`REGISTER_SEND_MSG_RING`, since
+    /// Linux 6.13).
     RingMessage,
     /// A second ring for the socket operations of [latency-sensitive](crate::Latency) task queues. Its completions ask
     /// a running task to yield.
@@ -272,8 +272,8 @@ pub enum Feature {
     /// An idle shard spins for a short time before it sleeps. See
     /// [`spin_before_park`](crate::RuntimeBuilder::spin_before_park).
     SpinBeforePark,
-    /// One submission receives many messages of a connection, up to a limit in bytes (`RECV_MULTISHOT`, with the limit
-    /// since Linux 6.17). Otherwise each message takes a submission.
+    /// One submission receives many messages of a connection, up to a limit in bytes (`RECV_MULTISHOT`, with
+    /// the limit since Linux 6.17). Otherwise, each message needs its own submission.
     MultishotReceive,
 }
 

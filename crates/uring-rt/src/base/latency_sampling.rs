@@ -19,9 +19,11 @@ pub enum OperationKind {
     /// Sends of any kind, until the kernel has taken the bytes. Zero-copy sends last until the kernel has released the
     /// buffer.
     Send,
-    /// Receives of any kind, until the first bytes arrive. Most of this time passes because the peer sends nothing.
+    /// Receives of any kind, until the first bytes arrive. Most of this time is spent waiting for the peer to
+    /// send.
     Receive,
-    /// Accepts, until the first connection arrives. Most of this time passes because no client connects.
+    /// Accepts, until the first connection arrives. Most of this time is spent waiting for a client to
+    /// connect.
     Accept,
     /// Connects, until the connection is established.
     Connect,
@@ -57,8 +59,8 @@ impl OperationKind {
     }
 }
 
-/// The durations of operations of one kind, from the request until the runtime handled the completion. A duration
-/// includes the waits for a free entry in a ring and for a turn at a scheduled device.
+/// The durations of operations of one kind, from the request until the runtime handled the completion. A
+/// duration includes the time spent waiting for a free entry in a ring, and in the I/O scheduler's queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OperationLatency {

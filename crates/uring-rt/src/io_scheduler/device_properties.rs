@@ -24,9 +24,9 @@ pub struct DeviceProperties {
     pub reads_per_s: u64,
     /// Writes per second, if the cost per byte were zero. This is higher than the rate of 4 KiB writes.
     pub writes_per_s: u64,
-    /// The maximum time for which a new operation should wait in the device. The I/O scheduler limits the estimated
-    /// total time of the operations in flight to this value. A high value raises latency, and a low one costs
-    /// throughput.
+    /// The target for the maximum time that a new operation waits in the device's queue. The I/O scheduler
+    /// limits the estimated total time of the operations in flight to this value. A high value raises
+    /// latency, and a low one costs throughput.
     ///
     /// Two exceptions: each shard may always have one operation in flight, and for [latency-sensitive](crate::Latency)
     /// queues the limit is twice as high.
@@ -44,10 +44,11 @@ pub struct DeviceProperties {
 ///
 /// # File format
 ///
-/// `samestep-uring tune` writes a file in this format, and [`Self::read`] reads it. A section is named after a
-/// directory, and describes the device of its file system. A section can also be named after the major and minor number
-/// of a device, such as `[259:0]`. Prefer a directory, because device numbers can change at a reboot. Each section has
-/// all values of [`DeviceProperties`], with times in microseconds. A `#` begins a comment.
+/// `samestep-uring tune` writes a file in this format, and [`Self::read`] reads it. A section is named after
+/// a directory, and describes the device of its file system. A section can also be named after the major and
+/// minor number of a device, such as `[259:0]`. Prefer a directory, because device numbers can change at a
+/// reboot. Each section contains all values of [`DeviceProperties`], with times in microseconds. A `#` begins
+/// a comment.
 ///
 /// ```
 /// use samestep_uring_rt::{IoProperties, Runtime};
@@ -195,8 +196,8 @@ impl IoProperties {
 
     /// Sets the properties of the device whose file system contains `dir`. Adds the device if it is new.
     ///
-    /// If the file format cannot contain the path, `Display` writes the number of the device instead. This concerns
-    /// paths that are not UTF-8, contain a `#` or a line end, or end with a space.
+    /// If the file format cannot contain the path, `Display` writes the number of the device instead. This
+    /// applies to paths that are not UTF-8, contain a `#` or a line end, or end with a space.
     ///
     /// # Errors
     ///

@@ -34,7 +34,7 @@ pub struct IoClassStats {
     pub bytes_read: u64,
     /// Bytes of the submitted writes.
     pub bytes_written: u64,
-    /// Requests that had to wait for their turn, and have been submitted completely.
+    /// Requests that were queued by the scheduler, and have been submitted completely.
     pub delayed: u64,
     /// The total waiting time of the requests in `delayed`, in nanoseconds. The waiting time of a request ends when its
     /// last part is submitted.

@@ -9,9 +9,9 @@ use crate::shard::run_queues::QueueStats;
 use crate::shard::stats::ShardStats;
 use crate::sys::RingStats;
 
-/// Returns the counters of several shards as one page in the Prometheus text format, version 0.0.4. `shards` contains
-/// the name and the counters of each shard. Names must be unique, as they become the label `shard`. If several task
-/// queues of a shard have the same name, the page has their sum.
+/// Returns the counters of several shards as one page in the Prometheus text format, version 0.0.4. `shards`
+/// contains the name and the counters of each shard. Names must be unique, as they become the label `shard`.
+/// If several task queues of a shard have the same name, the page reports their sum.
 ///
 /// See <https://prometheus.io/docs/instrumenting/exposition_formats/>. Metric names begin with `samestep_uring_`.
 /// Durations are in seconds. The upper bound of each histogram bucket is 1 ns below a power of two, because the counts

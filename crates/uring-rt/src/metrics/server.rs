@@ -24,8 +24,8 @@ use crate::shards::call::RemoteCall;
 use crate::sync::Semaphore;
 use crate::sys::JoinRef;
 
-/// The address and time limits of the metrics server. It serves `GET /metrics` as text for Prometheus, and `GET /tasks`
-/// as readable tables.
+/// The address and timeouts of the metrics server. It serves `GET /metrics` as text for Prometheus, and
+/// `GET /tasks` as readable tables.
 ///
 /// The server speaks HTTP/1.1 without encryption or authentication. It takes one request per connection, of at most 8
 /// KiB. It serves at most 32 connections at a time, and further ones wait. Every client can read the names of tasks and
@@ -48,8 +48,8 @@ impl MetricsEndpoint {
         Self { address, timeout: Duration::from_secs(5) }
     }
 
-    /// Sets the time limit for receiving a request, for sending the answer, and for collecting the data of the other
-    /// shards. Default: 5 s each.
+    /// Sets the timeout for receiving a request, for sending the response, and for collecting the data of the
+    /// other shards. Default: 5 s each.
     #[doc(alias = "timeout")]
     pub fn patience(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
@@ -72,8 +72,8 @@ impl Shard {
     /// Starts a server for the metrics of all shards. It runs in a task of this shard, in the caller's queue, until the
     /// returned [`MetricsServer`] is dropped.
     ///
-    /// If a shard does not report its metrics in time, the page has only `samestep_uring_up` with the value 0 for that
-    /// shard.
+    /// If a shard does not report its metrics in time, the page contains only `samestep_uring_up` with the
+    /// value 0 for that shard.
     ///
     /// # Errors
     ///
@@ -83,8 +83,8 @@ impl Shard {
     }
 }
 
-/// A running metrics server. Dropping this value stops the server. Connections that are already open still get their
-/// answer.
+/// A running metrics server. Dropping this value stops the server. Connections that are already open still
+/// receive their response.
 #[must_use = "dropping this stops the server"]
 pub struct MetricsServer {
     address: SocketAddr,

@@ -32,14 +32,15 @@ impl UringNetwork {
         UringListener::listen(Rc::clone(&self.0), checked(socket.into(), Kind::TCP)?, options)
     }
 
-    /// Takes over a connected TCP socket that was created elsewhere, such as a [`std::net::TcpStream`].
+    /// Takes ownership of a connected TCP socket that was created elsewhere, such as a
+    /// [`std::net::TcpStream`].
     pub fn stream_from(&self, socket: impl Into<OwnedFd>) -> io::Result<UringStream> {
         let fd = adopt(socket.into(), Kind::TCP)?;
         sockopt::set_tcp_nodelay(&fd, true)?;
         Ok(UringStream::new(Rc::clone(&self.0), fd))
     }
 
-    /// Takes over a bound UDP socket that was created elsewhere, such as a [`std::net::UdpSocket`].
+    /// Takes ownership of a bound UDP socket that was created elsewhere, such as a [`std::net::UdpSocket`].
     pub fn udp_from(&self, socket: impl Into<OwnedFd>) -> io::Result<UringSocket> {
         Ok(UringSocket::new(Rc::clone(&self.0), adopt(socket.into(), Kind::UDP)?))
     }
@@ -54,13 +55,14 @@ impl UringNetwork {
         UringUnixListener::listen(&self.0, checked(socket.into(), Kind::UNIX_STREAM)?, options)
     }
 
-    /// Takes over a connected Unix stream socket that was created elsewhere, such as a
+    /// Takes ownership of a connected Unix stream socket that was created elsewhere, such as a
     /// [`std::os::unix::net::UnixStream`].
     pub fn unix_stream_from(&self, socket: impl Into<OwnedFd>) -> io::Result<UringUnixStream> {
         Ok(UringUnixStream::new(&self.0, adopt(socket.into(), Kind::UNIX_STREAM)?))
     }
 
-    /// Takes over a Unix datagram socket that was created elsewhere, such as a [`std::os::unix::net::UnixDatagram`].
+    /// Takes ownership of a Unix datagram socket that was created elsewhere, such as a
+    /// [`std::os::unix::net::UnixDatagram`].
     pub fn unix_datagram_from(&self, socket: impl Into<OwnedFd>) -> io::Result<UringUnixDatagram> {
         Ok(UringUnixDatagram::new(&self.0, adopt(socket.into(), Kind::UNIX_DATAGRAM)?))
     }

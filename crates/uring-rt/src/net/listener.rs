@@ -31,8 +31,8 @@ use crate::sys::{AwaitMode, Completion, CompletionHandler, Descriptor, Submissio
 ///
 /// # Example
 ///
-/// A server with a task per connection and a time limit per request. At its shutdown it stops accepting, and waits for
-/// the requests in flight.
+/// A server with a task per connection and a timeout per request. On shutdown, it stops accepting, and waits
+/// for the requests in flight.
 ///
 /// ```
 /// use std::io;

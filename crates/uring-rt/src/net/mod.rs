@@ -158,7 +158,7 @@ impl UringNetwork {
     ///
     /// # Errors
     ///
-    /// [`AddrInUse`](ErrorKind::AddrInUse) if another socket has the address, unless both set
+    /// [`AddrInUse`](ErrorKind::AddrInUse) if another socket is bound to the address, unless both set
     /// [`reuse_port`](ListenOptions::reuse_port).
     pub fn listen(
         &self,

@@ -15,7 +15,8 @@ use crate::net::datagram::Datagrams;
 use crate::shard::ShardCore;
 use crate::sys::Address;
 
-/// A UDP socket. Receives are cancel-safe: if the future of one is dropped, the next one returns the datagram.
+/// A UDP socket. Receives are cancel-safe: if a receive's future is dropped, the next receive returns the
+/// datagram.
 pub struct UringSocket(Datagrams);
 
 impl UringSocket {

@@ -23,8 +23,9 @@ use crate::shard::ShardCore;
 pub struct UringProcess(pub(crate) Rc<ShardCore>);
 
 impl UringProcess {
-    /// Starts to catch `signals`, and returns a stream of them. From now on these signals no longer terminate the
-    /// process, even after the stream is dropped. A forked child inherits that, so it must call this function again.
+    /// Installs handlers for `signals`, and returns a stream of the received signals. From now on these
+    /// signals no longer terminate the process, even after the stream is dropped. A forked child inherits
+    /// that, so it must call this function again.
     ///
     /// ```
     /// use samestep_uring_rt::{Signal, UringProcess};

@@ -68,7 +68,7 @@ use crate::sys::{Arena, DmaBuffer, Driver, Heartbeat, KernelRing, Remote, Ring, 
 /// | the closure or the future of a call to a shard | The call returns [`CallError::Panicked`](crate::CallError::Panicked) |
 /// | a [blocking job](crate::UringTasks::run_blocking) | Its future panics |
 /// | a [`SharesController`](crate::SharesController) | The controller is removed, and `block_on` panics |
-/// | the destructor of a value that the runtime drops: an output that nobody awaits, a buffer, a controller, a value on a shard, or a call or job that never ran | The panic is ignored |
+/// | the destructor of a value that the runtime drops: an output that no task awaits, a buffer, a controller, a value on a shard, or a call or job that never ran | The panic is ignored |
 /// | a waker of another executor, or the callback for [stalls](crate::StallDetection::on_stall) | The panic is ignored |
 pub struct Runtime {
     core: Rc<ShardCore>,
@@ -101,7 +101,8 @@ pub struct RuntimeBuilder {
     task_run: CompletionMode,
 }
 
-/// How a runtime performs its I/O: by io_uring, or by threads and ordinary system calls. This enum is exhaustive.
+/// How a runtime performs its I/O: with io_uring, or with threads and ordinary system calls. This enum is
+/// exhaustive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DriverChoice {
     /// io_uring. If it is not available, [`RuntimeBuilder::build`] returns an error with the reason.
@@ -116,8 +117,8 @@ pub enum DriverChoice {
     Threads,
 }
 
-/// Which files opened for direct I/O are polled. To poll means to ask the device for completions, instead of waiting
-/// for its interrupts. This enum is exhaustive.
+/// Which files opened for direct I/O are polled. With polled I/O, the shard checks the device for completions
+/// instead of waiting for interrupts. This enum is exhaustive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PollChoice {
     /// No file is polled.
@@ -126,8 +127,8 @@ pub enum PollChoice {
     /// the administrator set the parameter `poll_queues` of its driver.
     #[default]
     WherePossible,
-    /// Files are polled even if the system reports no poll queues for their device. If a device refuses a polled
-    /// operation, its files are no longer polled.
+    /// Files are polled even if the system reports no poll queues for their device. If a device rejects a
+    /// polled operation, its files are no longer polled.
     Always,
 }
 
@@ -136,7 +137,8 @@ impl Runtime {
     ///
     /// # Errors
     ///
-    /// [`StartError`], if the system refuses memory or descriptors. The error has the reason and the remedy.
+    /// [`StartError`], if memory or file descriptors cannot be allocated. The error states the cause and the
+    /// fix.
     pub fn new() -> Result<Self, StartError> {
         Self::builder().build()
     }
@@ -172,8 +174,8 @@ impl Runtime {
         }
     }
 
-    /// Runs the future `program` to its end, and returns its output. Meanwhile, the shard also runs all its tasks. When
-    /// this returns, unfinished tasks pause until the next call.
+    /// Runs the future `program` to completion, and returns its output. Meanwhile, the shard also runs all
+    /// its tasks. When this returns, unfinished tasks pause until the next call.
     ///
     /// ```
     /// let runtime = samestep_uring_rt::Runtime::new()?;
@@ -208,7 +210,8 @@ impl Runtime {
         UringProviders::new(&self.core, root.as_ref(), seed)
     }
 
-    /// The driver, the kernel, and each kernel feature with the reason why it is used or not.
+    /// Returns the driver, the kernel release, and each kernel feature with the reason why it is or is not
+    /// used.
     pub fn info(&self) -> RuntimeInfo {
         self.core.info_now()
     }
@@ -219,7 +222,7 @@ impl Runtime {
         self.core().alloc_dma(len)
     }
 
-    /// Lists the current tasks, with the reasons why they wait.
+    /// Lists the current tasks, with their wait reasons.
     pub fn tasks(&self) -> TaskList {
         TaskList::of(self.core())
     }
@@ -308,14 +311,14 @@ impl RuntimeBuilder {
         Self { ring_entries: entries.clamp(2, 32_768), ..self }
     }
 
-    /// Sets the number and size of the receive buffers of each ring. All stream sockets share them: when bytes arrive,
-    /// the kernel picks a free buffer, which becomes free again after the program has read the bytes. If no buffer is
-    /// free, a receive allocates its own one, which is slower. Only as many buffers take memory as were unread at one
-    /// time, and 64 more.
+    /// Sets the number and size of the receive buffers of each ring. All stream sockets share them: when
+    /// bytes arrive, the kernel picks a free buffer, which becomes free again after the program has read the
+    /// bytes. If no buffer is free, a receive allocates its own buffer, which is slower. The number of
+    /// buffers that occupy memory is the peak number of unread buffers, plus 64.
     ///
-    /// Default: 256 buffers of 16 KiB. Range: 1 to 32,768 buffers, rounded down to a power of two. Each has at least 1
-    /// byte, and less than 4 GiB. A size outside of that range counts as the nearest one. If the system does not have
-    /// the memory for all buffers, [`Self::build`] returns an error.
+    /// Default: 256 buffers of 16 KiB. Range: 1 to 32,768 buffers, rounded down to a power of two. Each
+    /// buffer is at least 1 byte, and less than 4 GiB. A size outside that range is clamped. If the system
+    /// does not have the memory for all buffers, [`Self::build`] returns an error.
     pub fn receive_buffers(self, count: u16, bytes: usize) -> Self {
         let count = 1 << count.clamp(1, 32_768).ilog2();
         Self { receive_buffers: count, receive_buffer_bytes: bytes.clamp(1, u32::MAX as usize), ..self }
@@ -327,15 +330,15 @@ impl RuntimeBuilder {
         Self { has_latency_ring: is_wanted, ..self }
     }
 
-    /// Sets which files with direct I/O are polled. Default: [`PollChoice::WherePossible`]. A shard with polled reads
-    /// or writes in flight does not sleep: it asks the device for completions whenever it is idle.
+    /// Sets which files with direct I/O are polled. Default: [`PollChoice::WherePossible`]. A shard with
+    /// polled reads or writes in flight does not sleep: it polls the device whenever it is idle.
     pub fn polling(self, polling: PollChoice) -> Self {
         Self { polling, ..self }
     }
 
-    /// Sets the smallest TCP send that uses zero-copy, in bytes. Default: `None`, always copy. The kernel keeps the
-    /// buffer until the peer has acknowledged the bytes, even after the end of the process. So these sends get a ring of
-    /// their own, and do not delay the release of a file lock.
+    /// Sets the smallest TCP send that uses zero-copy, in bytes. Default: `None`, always copy. The kernel
+    /// keeps the buffer until the peer has acknowledged the bytes, even after the process exits. So these
+    /// sends use a separate ring, and do not delay the release of a file lock.
     ///
     /// The benefit depends on the network card, because the kernel has to pin the memory and to post two completions.
     /// Over loopback the kernel copies anyway. There, zero-copy took 3.9 times the CPU time of a copying send at 4 KiB,
@@ -346,8 +349,9 @@ impl RuntimeBuilder {
         Self { zero_copy_bytes: from_bytes, ..self }
     }
 
-    /// Sets how long an idle shard spins before it sleeps. Default: zero, no spinning. Spinning saves the waking thread
-    /// a system call. If most idle times are longer than `at_most`, the shard sleeps at once.
+    /// Sets how long an idle shard spins before it sleeps. Default: zero, no spinning. Spinning saves the
+    /// waking thread a system call. If most idle times are longer than `at_most`, the shard sleeps
+    /// immediately.
     ///
     /// Use this only if each shard has a processor of its own. Spinning is disabled if the cgroup's CPU quota is
     /// less than the full time of the processors that the process may use. [`RuntimeInfo::choices`] shows whether it is
@@ -356,9 +360,10 @@ impl RuntimeBuilder {
         Self { spin_before_park: at_most, ..self }
     }
 
-    /// Sets how late a timer may fire, so that one wake-up serves many timers. Default: 50 µs, as for a sleeping thread
-    /// on Linux. Timers wake an idle shard only at multiples of the slack; with zero, each wakes it at its deadline. No
-    /// timer fires early, and timers keep their order. tokio and monoio behave like a slack of 2 ms.
+    /// Sets how late a timer may fire, so that one wake-up serves many timers. Default: 50 µs, as for a
+    /// sleeping thread on Linux. Timers wake an idle shard only at multiples of the slack; with zero, each
+    /// timer wakes the shard at its deadline. No timer fires early, and timers keep their order. tokio and
+    /// monoio behave like a slack of 2 ms.
     pub fn timer_slack(self, at_most: Duration) -> Self {
         Self { timer_slack: at_most, ..self }
     }
@@ -413,26 +418,28 @@ impl RuntimeBuilder {
     /// allocated. Each shard has its own arena. Default: 4 MiB with [`HugePages::WherePossible`]. A size of 0 disables
     /// the arena. With normal pages, a long transfer consists of many segments, which some disks handle much slower.
     ///
-    /// The arena is created for the first buffer. It is registered with the kernel, which locks its memory. Without
-    /// `CAP_IPC_LOCK`, a user may lock at most `RLIMIT_MEMLOCK` bytes. If that is too little, the size is halved until
-    /// the kernel accepts it. If the kernel refuses even 64 KiB, the arena gets its full size, but is not registered.
-    /// The kernel registers at most 1 GiB: a larger arena is not registered either. [`RuntimeInfo::arena`] returns the
-    /// result.
+    /// The arena is created for the first buffer. It is registered with the kernel, which locks its memory.
+    /// Without `CAP_IPC_LOCK`, a user may lock at most `RLIMIT_MEMLOCK` bytes. If that is too little, the
+    /// size is halved until the kernel accepts it. If the kernel rejects even 64 KiB, the arena gets its full
+    /// size, but is not registered. The kernel registers at most 1 GiB: a larger arena is not registered
+    /// either. [`RuntimeInfo::arena`] returns the result.
     ///
-    /// If the arena is full, buffers come from the heap. For reuse, the shard keeps up to 16 MiB of dropped heap
-    /// buffers that have at least 64 KiB each. With huge pages, the first 16 MiB of such buffers come from a second
-    /// region of transparent huge pages, which is not registered.
+    /// If the arena is full, buffers come from the heap. For reuse, the shard keeps up to 16 MiB of dropped
+    /// heap buffers of at least 64 KiB each. With huge pages, the first 16 MiB of such buffers come from a
+    /// second region of transparent huge pages, which is not registered.
     pub fn dma_arena(self, bytes: usize, huge_pages: HugePages) -> Self {
         Self { dma_bytes: bytes, huge_pages, ..self }
     }
 
-    /// Sets the maximum number of kernel threads that do blocking work for the shard's rings. Default: 16. Minimum: 1.
-    /// The kernel has two kinds of these threads, and the limit applies to each kind: one kind does work that ends by
-    /// itself, such as reads of files, and the other does work that may block forever, such as reads of a pipe.
+    /// Sets the maximum number of kernel threads that do blocking work for the shard's rings. Default: 16.
+    /// Minimum: 1. The limit applies separately to the kernel's two kinds of workers: bounded workers, whose
+    /// work always completes, such as file reads, and unbounded workers, whose work may block forever, such
+    /// as pipe reads.
     ///
-    /// Each file system that may be remote gets as many threads again, so one that hangs stalls no other.
+    /// Each file system that may be remote gets its own workers, with the same limit, so a hung file system
+    /// stalls no other.
     ///
-    /// Without this limit, the kernel could start as many threads of the second kind as the user may have processes.
+    /// Without this limit, the kernel could start as many unbounded workers as the user may have processes.
     pub fn kernel_workers(self, at_most: u32) -> Self {
         Self { workers_max: at_most, ..self }
     }
@@ -448,8 +455,9 @@ impl RuntimeBuilder {
     ///
     /// # Errors
     ///
-    /// [`StartError`], if the driver is not available, the [placement](Self::placement) is not valid, or there is no
-    /// memory for the [receive buffers](Self::receive_buffers). The error has the reason and the remedy.
+    /// [`StartError`], if the driver is not available, the [placement](Self::placement) is not valid, or
+    /// there is no memory for the [receive buffers](Self::receive_buffers). The error states the cause and
+    /// the fix.
     pub fn build(self) -> Result<Runtime, StartError> {
         let cpu = self.cpus(1)?.pop().flatten();
         self.build_on(cpu)

@@ -16,12 +16,12 @@ use crate::sys::{Heartbeat, StallSample, default_signal};
 /// Settings for the detection of stalls. The event loop of a shard stalls while a task computes or blocks in a system
 /// call without yielding.
 ///
-/// An extra thread checks the event loop twice in the time that [`Self::longer_than`] sets. If the loop has stalled,
-/// the extra thread sends a signal to the shard's thread, and the signal handler records the running task and the
-/// stack. The handler follows frame pointers on the thread's own stack, and reads nothing else.
+/// An extra thread checks the event loop twice per [`Self::longer_than`] interval. If the loop has stalled,
+/// the extra thread sends a signal to the shard's thread, and the signal handler records the running task and
+/// the stack. The handler follows frame pointers on the thread's own stack, and reads nothing else.
 ///
-/// Release builds have no frame pointers, unless `RUSTFLAGS` has `-Cforce-frame-pointers=yes`. Without them, only the
-/// innermost frame of the reported stack is reliable.
+/// Release builds have no frame pointers, unless `RUSTFLAGS` contains `-Cforce-frame-pointers=yes`. Without
+/// them, only the innermost frame of the reported stack is reliable.
 ///
 /// The signal is `SIGRTMIN + 10`, a real-time signal that is rarely used. If the program handles or blocks it, choose
 /// another one with [`Self::signal`]. The signal can interrupt a system call of the task. The kernel restarts most
@@ -97,11 +97,11 @@ pub struct StallReport {
     /// How long the stall has lasted so far. The true time can be longer by up to half of
     /// [`StallDetection::longer_than`].
     pub lasts: Duration,
-    /// The names of the running task and of its queue. `None` if no task was running, or if the thread did not answer
-    /// the signal.
+    /// The names of the running task and of its queue. `None` if no task was running, or if the thread did
+    /// not respond to the signal.
     pub task: Option<(String, String)>,
-    /// The stack, innermost frame first. Empty if the thread did not answer the signal, because it blocks the signal or
-    /// is deep in the kernel.
+    /// The stack, innermost frame first. Empty if the thread did not respond to the signal, because it blocks
+    /// the signal or is deep in the kernel.
     pub stack: Vec<StackFrame>,
     /// Number of reports that were suppressed since the previous one, because the limit of
     /// [`StallDetection::reports_per_minute`] was reached.

@@ -59,8 +59,9 @@ impl DeadlineWork {
     }
 }
 
-/// Sets the shares of a queue so that its work finishes just before a deadline. While the work is ahead of schedule,
-/// the queue has few shares. The later it is, the more shares the queue gets.
+/// Sets the shares of a queue so that its work finishes just before a deadline. While the work is ahead of
+/// schedule, the queue gets few shares. The further the work falls behind schedule, the more shares the queue
+/// gets.
 ///
 /// This is a PI controller. Its input `late` is the fraction of the time that has passed, minus the fraction of the
 /// work that is done, from -1 to 1. `debt` is the integral of `late` over time, as a fraction of the time until the

@@ -13,11 +13,11 @@ use crate::sys::{DriverCounters, RingStats};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShardStats {
-    /// Turns of the event loop.
+    /// Iterations of the event loop.
     pub turns: u64,
-    /// Times the shard went to sleep.
+    /// Number of times that the shard went to sleep.
     pub parks: u64,
-    /// Times an idle shard spun, and work arrived in time, so that the shard did not sleep.
+    /// Number of times that work arrived while the idle shard was spinning, so that the shard did not sleep.
     pub parks_spared: u64,
     /// Polls of tasks. Polls of the `block_on` future are not counted.
     pub polls: u64,
@@ -31,7 +31,7 @@ pub struct ShardStats {
     pub stalls: u64,
     /// Timers that fired.
     pub timers_fired: u64,
-    /// Timers that are set now.
+    /// Timers that are currently armed.
     pub timers: usize,
     /// Times another thread woke the shard from sleep.
     pub bell_rings: u64,
@@ -51,7 +51,7 @@ pub struct ShardStats {
     pub enters: u64,
     /// Calls in `enters` that were interrupted, or found the ring or the kernel busy.
     pub enters_retried: u64,
-    /// Operations whose future was dropped before they ended.
+    /// Operations whose future was dropped before they completed.
     pub orphans: u64,
     /// Requests to cancel an operation.
     pub cancels: u64,
@@ -59,8 +59,9 @@ pub struct ShardStats {
     pub submissions_delayed: u64,
     /// Completions that match no operation. If this is not zero, the runtime or the kernel has a defect.
     pub completions_unknown: u64,
-    /// Times a ring was entered after its completion queue had overflowed. The kernel loses no completion, but an
-    /// overflow costs time. If this counter grows, set more [`ring_entries`](crate::RuntimeBuilder::ring_entries).
+    /// Times a ring was entered after its completion queue had overflowed. The kernel loses no completion,
+    /// but an overflow costs time. If this counter grows, increase
+    /// [`ring_entries`](crate::RuntimeBuilder::ring_entries).
     pub overflows: u64,
     /// Calls of `io_uring_enter` that polled a device for completions. `enters` includes them.
     pub poll_enters: u64,
@@ -161,12 +162,12 @@ impl ShardStats {
 pub struct StatsReader(pub(crate) Rc<ShardCore>);
 
 impl StatsReader {
-    /// Returns the shard's statistics as of now.
+    /// Returns the shard's current statistics.
     pub fn read(&self) -> ShardStats {
         ShardStats::of(&self.0)
     }
 
-    /// Lists the tasks that exist now, with the reasons why they wait.
+    /// Lists the current tasks, with their wait reasons.
     pub fn tasks(&self) -> TaskList {
         TaskList::of(&self.0)
     }

@@ -17,7 +17,7 @@ pub struct TaskInfo {
     pub queue: String,
     /// Number of polls of the task, modulo 2^32.
     pub polls: u32,
-    /// Whether the task is ready to run, and waits only for its turn.
+    /// Whether the task is ready to run, and is waiting only to be scheduled.
     pub is_ready: bool,
     /// The operations, timers and tasks that the task awaits now, and the lock, signal, channel or call of this crate
     /// that it awaits. Of several locks, signals, channels and calls, only the one that was polled last is listed.

@@ -123,9 +123,9 @@ pub struct TaskGroup(u32);
 /// The weight of a task queue or group. CPU time is divided in proportion to the shares, among the queues and groups
 /// that have the same parent and have ready tasks. The minimum is 1, and the default is 1000.
 ///
-/// While the shares and the set of ready queues stay the same, each ready queue gets its part of the time, give or take
-/// one turn for each queue and group of the shard. A turn is a time slice, or one longer poll. A queue therefore waits
-/// for at most that many turns, divided by its part.
+/// While the shares and the set of ready queues stay the same, each ready queue gets its fraction of the
+/// time. The error is at most one quantum for each queue and group of the shard, where a quantum is a time
+/// slice or one longer poll. A queue therefore waits for at most that many quanta, divided by its fraction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Shares(u32);
 
@@ -193,8 +193,9 @@ impl UringTasks {
         TaskGroup(self.0.queues.add_group(name, parent.0, shares.0))
     }
 
-    /// Sets the shares of a queue and removes its [controller](Self::control_shares), if any. Raised shares also apply to
-    /// the time by which the queue is ahead of its siblings, so they take effect at once.
+    /// Sets the shares of a queue and removes its [controller](Self::control_shares), if any. An increase
+    /// takes effect immediately, because it also applies to the CPU time that the queue has already used
+    /// ahead of its siblings.
     pub fn set_shares(&self, queue: TaskQueue, shares: Shares) {
         let queue = queue.number_on(&self.0);
         self.0.controllers.remove(queue);
@@ -203,9 +204,10 @@ impl UringTasks {
 
     /// Lets `controller` adjust the shares of a queue periodically. It replaces an earlier controller of the queue.
     ///
-    /// The event loop calls the controller at its next turn, and then once per [period](SharesController::period). The
-    /// controller does not wake a sleeping shard: shares have no effect while no task runs. If the controller panics,
-    /// it is removed, and [`Runtime::block_on`](crate::Runtime::block_on) panics.
+    /// The event loop calls the controller in its next iteration, and then once per
+    /// [period](SharesController::period). The controller does not wake a sleeping shard: shares have no
+    /// effect while no task runs. If the controller panics, it is removed, and
+    /// [`Runtime::block_on`](crate::Runtime::block_on) panics.
     pub fn control_shares(&self, queue: TaskQueue, controller: impl SharesController + 'static) {
         self.0.controllers.add(queue.number_on(&self.0), Box::new(controller));
     }
@@ -219,11 +221,12 @@ impl UringTasks {
         UringJoinHandle(self.0.spawn(name, queue.number_on(&self.0), future))
     }
 
-    /// Runs `job` on a thread that may block, and returns its output. Use it for calls that have no asynchronous form,
-    /// and for long computations. At most 64 jobs of a shard run at a time; further jobs wait.
+    /// Runs `job` on the blocking pool, and returns its output. Use it for calls that have no asynchronous
+    /// form, and for long computations. At most 64 jobs of a shard run at a time; further jobs wait.
     ///
-    /// The job is submitted when the future is first polled. Once it runs, it runs to its end, even if the future is
-    /// dropped. The shutdown of the runtime does not wait for running jobs, and drops the waiting ones.
+    /// The job is submitted when the future is first polled. Once it runs, it runs to completion, even if the
+    /// future is dropped. The shutdown of the runtime does not wait for running jobs, and drops the waiting
+    /// ones.
     ///
     /// # Errors
     ///

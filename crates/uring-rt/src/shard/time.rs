@@ -14,12 +14,12 @@ use crate::base::budget;
 use crate::base::slots::Key;
 use crate::shard::ShardCore;
 
-/// The time provider of one shard. Its monotonic clock begins at zero when the runtime starts. Timers are cheap: they
-/// are entries in a timer wheel, and the kernel has a timer only for the next one.
+/// The time provider of one shard. Its monotonic clock begins at zero when the runtime starts. Timers are
+/// cheap: they are entries in a timer wheel, and only the earliest one is armed in the kernel.
 ///
 /// # Example
 ///
-/// Run a job at a fixed rate, and limit the time of a future:
+/// Run a job at a fixed rate, and set a timeout on a future:
 ///
 /// ```
 /// use std::future::pending;

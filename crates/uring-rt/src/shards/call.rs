@@ -61,8 +61,9 @@ impl<T> RemoteCall<T> {
         self
     }
 
-    /// Sends the call, and blocks the thread until it has ended. Do not use this on the thread of a shard: the shard
-    /// could not run its tasks meanwhile, and a call to itself would never end. On a shard, await the call instead.
+    /// Sends the call, and blocks the thread until the call completes. Do not use this on the thread of a
+    /// shard: the shard could not run its tasks meanwhile, and a call to itself would deadlock. On a shard,
+    /// await the call instead.
     ///
     /// # Errors
     ///
@@ -163,7 +164,7 @@ pub enum CallError {
         /// The number of shards.
         count: usize,
     },
-    /// The shard ended before the call did.
+    /// The shard exited before the call completed.
     #[error("shard {shard} ended before it answered the call")]
     Ended {
         /// The number of the called shard.

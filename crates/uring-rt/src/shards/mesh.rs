@@ -125,9 +125,9 @@ impl<T: Send> MeshSenders<T> {
 }
 
 impl<T: Send> MeshReceivers<T> {
-    /// Waits for the next value from any peer, and returns it with the number of its sender. Returns `None` once all
-    /// senders were dropped and all values were received. The values of one peer arrive in order, and the peers take
-    /// turns. Cancel-safe.
+    /// Waits for the next value from any peer, and returns it with the number of its sender. Returns `None`
+    /// once all senders were dropped and all values were received. The values of one peer arrive in order,
+    /// and the peers are served round-robin. Cancel-safe.
     pub async fn recv(&mut self) -> Option<(usize, T)> {
         budget::charge().await;
         poll_fn(|cx| self.poll_recv(cx)).await

@@ -21,9 +21,10 @@ impl Shard {
     /// Waits until the program of another shard panics, and returns the number of that shard. Never returns if no other
     /// program panics.
     ///
-    /// After a panic, the remaining shards continue by default, and [`run_shards`](crate::run_shards) passes the panic
-    /// on when all have ended. To stop them early, await this future in each program, as in the example.
-    /// [`Self::ended_shard`] also reports programs that have returned, for example with an error.
+    /// After a panic, the remaining shards continue by default, and [`run_shards`](crate::run_shards)
+    /// propagates the panic after all shards exit. To stop them early, await this future in each program, as
+    /// in the example. [`Self::ended_shard`] also reports programs that have returned, for example with an
+    /// error.
     ///
     /// ```no_run
     /// use samestep_uring_rt::{Runtime, Shard, run_shards};

@@ -39,9 +39,9 @@ use crate::sys::{
 
 /// An open file.
 ///
-/// Reads and writes pass the caller's buffer to the kernel, without a copy. Only one sync runs at a time. Callers share
-/// it until it is submitted, at the next turn of the event loop, and later callers share the next one. After a sync
-/// fails, all later syncs of this open file fail, because written data may be lost.
+/// Reads and writes pass the caller's buffer to the kernel, without a copy. Only one sync runs at a time.
+/// Callers share a sync until it is submitted, in the next event loop iteration, and later callers share the
+/// next sync. After a sync fails, all later syncs of this open file fail, because written data may be lost.
 #[derive(Clone)]
 pub struct UringFile {
     state: Rc<State>,

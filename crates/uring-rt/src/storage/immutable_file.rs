@@ -32,9 +32,9 @@ pub struct ImmutableWriter {
 /// An open file that does not change any more. Created by [`ImmutableWriter::seal`] and
 /// [`UringStorage::open_immutable`]. Clones are handles to the same open file.
 ///
-/// Reads bypass the page cache if the file system has direct I/O. Concurrent reads of the same bytes [are
-/// shared](UringFile::read_shared). No program may change the file while it is open: its length is read only once, on
-/// opening.
+/// Reads bypass the page cache if the file system supports direct I/O. Concurrent reads of the same bytes
+/// [are shared](UringFile::read_shared). No program may change the file while it is open: its length is read
+/// only once, on opening.
 #[derive(Clone)]
 pub struct ImmutableFile {
     file: UringFile,
@@ -112,8 +112,8 @@ impl ImmutableWriter {
         self.writer.position()
     }
 
-    /// Completes the file. Waits until all accepted bytes are durable, and then makes the file appear at its path. When
-    /// this returns, the name is durable, too.
+    /// Completes the file. Waits until all accepted bytes are durable, and then makes the file appear at its
+    /// path. When this returns, the directory entry is durable, too.
     ///
     /// # Errors
     ///
@@ -164,7 +164,7 @@ impl ImmutableFile {
         self.file.read_many(ranges, merging)
     }
 
-    /// Reads a range of bytes from front to back; see [`UringFile::stream_reader`].
+    /// Reads a range of bytes sequentially; see [`UringFile::stream_reader`].
     pub fn stream_reader(&self, range: Range<u64>, streaming: Streaming) -> StreamReader {
         self.file.stream_reader(range.start.min(self.len)..range.end.min(self.len), streaming)
     }

@@ -18,9 +18,10 @@ use super::{NEW_FILE_MODE, UringStorage, c_path};
 use crate::base::budget::charge_error;
 use crate::shard::ShardCore;
 
-/// An exclusive lock on a file, from [`StorageProvider::lock`](samestep_provider_traits::StorageProvider::lock). It covers
-/// all shards of the process. Dropping this value releases the lock. The next holder waits for the changes that any shard
-/// has begun under the lock, so those shards must keep running, or be dropped.
+/// An exclusive lock on a file, from
+/// [`StorageProvider::lock`](samestep_provider_traits::StorageProvider::lock). It covers all shards of the
+/// process. Dropping this value releases the lock. The next holder waits for the writes that any shard
+/// started under the lock, so those shards must keep running, or be dropped.
 #[derive(Debug)]
 pub struct UringLock {
     pub(super) lock: Lock,

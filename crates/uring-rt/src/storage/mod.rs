@@ -103,8 +103,8 @@ impl UringStorage {
         })
     }
 
-    /// Creates a hard link: the file at `from` also gets the path `to`. The new name is durable after
-    /// [`sync_dir`](StorageProvider::sync_dir) of the directory that contains it.
+    /// Creates a hard link: the file at `from` also gets the path `to`. The new directory entry is durable
+    /// after [`sync_dir`](StorageProvider::sync_dir) of the directory that contains it.
     ///
     /// # Errors
     ///
@@ -140,8 +140,8 @@ impl UringStorage {
         }
     }
 
-    /// Takes over a file that was opened elsewhere, such as a [`std::fs::File`] or a descriptor inherited from a parent
-    /// process. The file need not be below the root of this storage.
+    /// Takes ownership of a file that was opened elsewhere, such as a [`std::fs::File`] or a descriptor
+    /// inherited from a parent process. The file need not be below the root of this storage.
     ///
     /// # Errors
     ///

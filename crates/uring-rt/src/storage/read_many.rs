@@ -15,14 +15,15 @@ use super::range_read::{Ended, Read, ReadView};
 use crate::base::budget;
 use crate::sys::DmaBuffer;
 
-/// Settings of [`UringFile::read_many`]: which ranges are joined into one read, and how many reads are in flight.
+/// Settings of [`UringFile::read_many`]: which ranges are merged into one read, and how many reads are in
+/// flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Merging {
     /// Maximum length of a read that covers several ranges, in bytes. A single range is read by one operation, even if
     /// it is longer. At most 65,536 ranges share a read.
     pub joined_bytes_max: usize,
-    /// Maximum number of unneeded bytes between two ranges that are joined. With 0, only ranges that touch or overlap
-    /// are joined.
+    /// Maximum number of unneeded bytes between two ranges that are merged. With 0, only adjacent or
+    /// overlapping ranges are merged.
     pub gap_bytes_max: usize,
     /// Maximum number of reads in flight. A value of 0 counts as 1.
     pub reads_max: usize,
@@ -50,12 +51,13 @@ pub struct ReadMany {
 }
 
 impl UringFile {
-    /// Returns a [`ReadMany`], which reads many ranges of bytes and returns them in the order of `ranges`. No read
-    /// starts before the first poll of the [`ReadMany`]. Ranges that are close to each other are joined into one read,
-    /// and several reads are in flight. `merging` limits the length of joined reads and the number of reads in flight.
+    /// Returns a [`ReadMany`], which reads many ranges of bytes and returns them in the order of `ranges`. No
+    /// read starts before the first poll of the [`ReadMany`]. Ranges that are close to each other are merged
+    /// into one read, and several reads are in flight. `merging` limits the length of merged reads and the
+    /// number of reads in flight.
     ///
-    /// Only consecutive ranges are joined, so sort them if possible. Offsets and lengths need no alignment, even if the
-    /// file was opened for direct I/O.
+    /// Only consecutive ranges are merged, so sort them if possible. Offsets and lengths need no alignment,
+    /// even if the file was opened for direct I/O.
     pub fn read_many(
         &self,
         ranges: impl IntoIterator<Item = Range<u64>, IntoIter: 'static>,
@@ -91,9 +93,9 @@ impl UringFile {
 }
 
 impl ReadMany {
-    /// Waits for the next range, and returns it with its bytes or the error of its read. The bytes are fewer than the
-    /// range if the file ends within it. After an error, the next call continues with the next range. Returns `None`
-    /// after the last range.
+    /// Waits for the next range, and returns it with its bytes or the error of its read. The result is
+    /// shorter than the range if the file ends within it. After an error, the next call continues with the
+    /// next range. Returns `None` after the last range.
     ///
     /// # Panics
     ///

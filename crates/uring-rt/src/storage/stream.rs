@@ -28,7 +28,7 @@ pub struct Streaming {
     pub chunks_max: usize,
 }
 
-/// Reads a file from front to back, with read-ahead. Created by [`UringFile::stream_reader`].
+/// Reads a file sequentially, with read-ahead. Created by [`UringFile::stream_reader`].
 ///
 /// # Example
 ///
@@ -71,7 +71,7 @@ pub struct StreamReader {
     is_over: bool,
 }
 
-/// Writes a file from front to back, with several writes in flight. Created by [`UringFile::stream_writer`].
+/// Writes a file sequentially, with several writes in flight. Created by [`UringFile::stream_writer`].
 ///
 /// The file is complete and durable after [`Self::finish`]. If the writer is dropped earlier, the writes that were
 /// started may still reach the file. [`StreamReader`] has an example.
@@ -97,7 +97,7 @@ enum Write {
 type Ended = (io::Result<()>, DmaBuffer);
 
 impl UringFile {
-    /// Creates a reader that returns the bytes of `range` from front to back, with read-ahead. It ends early if the
+    /// Creates a reader that returns the bytes of `range` in order, with read-ahead. It ends early if the
     /// file ends within `range`. Offsets need no alignment.
     pub fn stream_reader(&self, range: Range<u64>, streaming: Streaming) -> StreamReader {
         let streaming = streaming.aligned_for(self);
@@ -155,8 +155,8 @@ impl Streaming {
 }
 
 impl StreamReader {
-    /// Returns the next chunk of bytes, without a copy. A chunk has at most [`Streaming::chunk_bytes`]. Returns `None`
-    /// at the end of the range or of the file.
+    /// Returns the next chunk of bytes, without a copy. A chunk contains at most [`Streaming::chunk_bytes`].
+    /// Returns `None` at the end of the range or of the file.
     ///
     /// # Errors
     ///

@@ -34,9 +34,10 @@ use crate::sys::{Address, Completion, CompletionHandler, Descriptor, OnDrop, Sub
 
 /// One end of a TCP connection.
 ///
-/// After the first [`read`](TcpStream::read), the stream receives bytes in advance, in up to about 8 [receive
-/// buffers](crate::RuntimeBuilder::receive_buffers). Further bytes wait in the kernel, which copies long transfers
-/// straight to the reader. Reads are cancel-safe: if the future of one is dropped, the next one returns the bytes.
+/// After the first [`read`](TcpStream::read), the stream reads ahead into up to about 8
+/// [receive buffers](crate::RuntimeBuilder::receive_buffers). Further bytes wait in the kernel, which copies
+/// long transfers straight to the reader. Reads are cancel-safe: if a read's future is dropped, the next read
+/// returns the bytes.
 ///
 /// Short writes of one poll share their packets if more are likely to follow: requests are still unread, or the last poll
 /// had more writes. The bytes leave at the latest when the task returns from its poll, or after 200 ms if it blocks.

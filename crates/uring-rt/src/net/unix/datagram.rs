@@ -19,9 +19,9 @@ use crate::sys::Address;
 /// [`unix_datagram`](crate::UringNetwork::unix_datagram) or
 /// [`unix_datagram_pair`](crate::UringNetwork::unix_datagram_pair).
 ///
-/// Datagrams arrive whole and in order, and none is lost: a send waits until the receiver has buffer space. Receives
-/// are cancel-safe: if the future of one is dropped, the next one returns the datagram. If the future of a send is
-/// dropped, the datagram may or may not have been sent.
+/// Datagrams arrive whole and in order, and none is lost: a send waits until the receiver has buffer space.
+/// Receives are cancel-safe: if a receive's future is dropped, the next receive returns the datagram. If the
+/// future of a send is dropped, the datagram may or may not have been sent.
 pub struct UringUnixDatagram(Datagrams);
 
 impl UringUnixDatagram {
@@ -65,15 +65,15 @@ impl UringUnixDatagram {
     /// # Errors
     ///
     /// [`NotConnected`](io::ErrorKind::NotConnected) if the socket is not connected.
-    /// [`ConnectionRefused`](io::ErrorKind::ConnectionRefused) or [`ConnectionReset`](io::ErrorKind::ConnectionReset)
-    /// if the receiver was closed. `EMSGSIZE` if the datagram does not fit into the socket's send buffer, which has
-    /// about 200 KiB by default.
+    /// [`ConnectionRefused`](io::ErrorKind::ConnectionRefused) or
+    /// [`ConnectionReset`](io::ErrorKind::ConnectionReset) if the receiver was closed. `EMSGSIZE` if the
+    /// datagram does not fit into the socket's send buffer, which holds about 200 KiB by default.
     pub fn send<B: IoBuf>(&self, buf: B) -> impl Future<Output = BufResult<usize, B>> + use<B> {
         self.0.send(buf, None)
     }
 
-    /// Sends one datagram to the socket at `path`. While the receiver is full, this retries at intervals of up to 50
-    /// ms. After [`Self::connect`], [`Self::send`] continues as soon as there is space.
+    /// Sends one datagram to the socket at `path`. While the receiver's buffer is full, this retries at
+    /// intervals of up to 50 ms. After [`Self::connect`], [`Self::send`] continues as soon as there is space.
     ///
     /// # Errors
     ///
@@ -100,7 +100,8 @@ impl UringUnixDatagram {
     }
 
     /// Closes the socket. Calls that still wait for a datagram fail with
-    /// [`NotConnected`](io::ErrorKind::NotConnected). The file at its path stays; the program has to remove it.
+    /// [`NotConnected`](io::ErrorKind::NotConnected). The socket's file is not removed; the program must
+    /// remove it.
     pub async fn close(self) -> io::Result<()> {
         self.0.close().await;
         Ok(())

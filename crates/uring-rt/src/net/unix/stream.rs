@@ -20,17 +20,18 @@ use crate::net::{ListenOptions, UringStream};
 use crate::shard::ShardCore;
 use crate::sys::{Address, unless_would_block};
 
-/// A listening Unix socket, from [`UringNetwork::bind_unix`](crate::UringNetwork::bind_unix). Accepts are cancel-safe:
-/// if the future of one is dropped, the next one returns the connection.
+/// A listening Unix socket, from [`UringNetwork::bind_unix`](crate::UringNetwork::bind_unix). Accepts are
+/// cancel-safe: if an accept's future is dropped, the next accept returns the connection.
 pub struct UringUnixListener {
     accepts: Accepts,
 }
 
 /// One end of a Unix stream connection.
 ///
-/// This type implements [`TcpStream`], so generic programs can use it like a TCP connection. If the future of a read is
-/// dropped, no byte is lost. `local_addr` and `peer_addr` return an error, because Unix sockets have no [`SocketAddr`].
-/// They have no reset either: `reset` closes the stream, and the peer sees its end.
+/// This type implements [`TcpStream`], so generic programs can use it like a TCP connection. If the future of
+/// a read is dropped, no byte is lost. `local_addr` and `peer_addr` return an error, because Unix sockets
+/// have no [`SocketAddr`]. Unix sockets cannot be reset either: `reset` closes the stream, and the peer sees
+/// end of file.
 #[derive(Clone)]
 pub struct UringUnixStream(UringStream);
 

@@ -8,7 +8,7 @@ use std::str::FromStr;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CpuSet(BTreeSet<u32>);
 
-/// The error of parsing a text that is not a [`CpuSet`].
+/// The error returned when text cannot be parsed as a [`CpuSet`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a set of cpus: write numbers and ranges, such as 0-3,8")]
 pub struct NoCpuSet {

@@ -24,9 +24,9 @@ pub enum Placement {
     Unbound,
     /// All shards run on this processor.
     Fixed(u32),
-    /// Each shard runs on a processor of its own. The processors are as far from each other as possible: on different
-    /// memory nodes, packages and cores. Shards share a core only if there are more shards than cores. If there are
-    /// more shards than processors, further shards start again at the first one.
+    /// Each shard runs on a processor of its own. The processors are as far from each other as possible: on
+    /// different NUMA nodes, packages and cores. Shards share a core only if there are more shards than
+    /// cores. If there are more shards than processors, further shards start again at the first one.
     Spread,
     /// Each shard runs on a processor of its own. The processors are as near to each other as possible: first the
     /// threads of a core, then the cores of a package, and so on. If there are more shards than processors, further
@@ -91,7 +91,8 @@ impl Machine {
     ///
     /// # Errors
     ///
-    /// [`StartError::NoSuchCpu`] if the placement has a processor that this process may not use, or has no processor.
+    /// [`StartError::NoSuchCpu`] if the placement is empty, or contains a processor that this process may not
+    /// use.
     pub fn place(&self, placement: &Placement, count: usize) -> Result<Vec<Option<u32>>, StartError> {
         let cpus = match placement {
             Placement::Unbound => return Ok(vec![None; count]),
