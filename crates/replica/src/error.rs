@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 type Cause = Arc<dyn std::error::Error + Send + Sync>;
 
-/// The reason why a node did not start, or has stopped. Its calls are then refused.
+/// The reason why a node failed to start, or has stopped. A stopped node rejects all calls.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -15,13 +15,13 @@ pub enum Error {
     /// The node cannot listen for its peers.
     #[error("cannot listen on {address}")]
     Listen {
-        /// The address of [`Options::new`](crate::Options::new).
+        /// The address that was passed to [`Options::new`](crate::Options::new).
         address: String,
         /// The error of the network.
         source: Cause,
     },
-    /// The disk is full or has failed, or a file is corrupt. No confirmed command is lost. If the cause is temporary,
-    /// open the node again. Otherwise, replace the node.
+    /// The disk is full or has failed, or a file is corrupt. No acknowledged command is lost. If the cause is
+    /// temporary, reopen the node. Otherwise, replace the node.
     #[error(
         "cannot use {} (if the disk is full, free some space and start the node again; if a file is corrupt or \
          missing, remove this member, and add a node with a new id and an empty directory)",
@@ -33,7 +33,7 @@ pub enum Error {
         /// The error of the disk, or the kind of corruption.
         source: Cause,
     },
-    /// The node's directory was erased. The node must not vote under its id, so replace it.
+    /// The node's directory was erased. The node must not vote under its old id, so replace it.
     #[error(
         "the directory of node {id} was erased, so the node must not vote: remove member {id}, and add \
          this node with a new id and an empty directory"
@@ -50,7 +50,7 @@ pub enum Error {
         /// The id of this node.
         id: u64,
     },
-    /// The [`Machine`](crate::Machine) does not restore its snapshot.
+    /// The [`Machine`](crate::Machine) failed to restore its own snapshot correctly.
     #[error("the state machine failed on the snapshot at entry {index}")]
     Machine {
         /// The last entry that the snapshot covers.
@@ -58,8 +58,8 @@ pub enum Error {
         /// The machine's error.
         source: Cause,
     },
-    /// The state of this node differs from that of a majority, or no majority has equal states. A node that a majority
-    /// contradicts does not open again.
+    /// This node's state differs from the majority's, or no majority agrees on a state. A node that has
+    /// diverged from a majority cannot be reopened.
     #[error(
         "the state of node {id} differs from that of its peers at entry {index}: make `apply` deterministic, let \
          `snapshot` return the whole state, and raise `Machine::VERSION` with each change of either; then replace \
@@ -71,7 +71,7 @@ pub enum Error {
         /// The entry after which the states were compared.
         index: u64,
     },
-    /// All members have run a later [`Machine::VERSION`](crate::Machine::VERSION) than this node has.
+    /// All members have run a later [`Machine::VERSION`](crate::Machine::VERSION) than this node's.
     #[error(
         "the cluster needs version {needed} of the state machine, but this node has {version}: upgrade it"
     )]
@@ -81,7 +81,7 @@ pub enum Error {
         /// The version of the cluster.
         needed: u32,
     },
-    /// The log has an entry of a later release.
+    /// The log contains an entry that only a later release can apply.
     #[error("entry {index} needs a later release of samestep-replica: upgrade this node")]
     Unsupported {
         /// The index of the entry.
@@ -122,24 +122,26 @@ impl Error {
     }
 }
 
-/// A call has no result. After [`Self::Unknown`], it may have taken effect. After any other variant, it never will.
+/// The reason why a call failed. After [`Self::Unknown`], the call may have taken effect. After any other
+/// variant, it has had no effect, and never will.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
-    /// This node reaches no leader. Try again soon, or call another node.
+    /// This node cannot reach a leader. Retry soon, or call another node.
     #[error("this node cannot serve the call: {}", advice(.leader.as_deref()))]
     Refused {
-        /// The leader's address for its peers, if this node knows a leader.
+        /// The leader's peer address, if this node knows a leader.
         leader: Option<String>,
     },
-    /// The node has sent the call to a leader, and has then stopped, lost its majority, or installed a snapshot. A retry
-    /// may apply a command twice.
+    /// The outcome is unknown: the node sent the call to a leader, and then stopped, lost its quorum, or
+    /// installed a snapshot. A retry may apply a command twice.
     #[error("the node stopped or lost contact with its cluster during the call, which may have taken effect")]
     Unknown,
-    /// The node has stopped for good. [`Replica::stopped`](crate::Replica::stopped) returns the reason.
+    /// The node has stopped permanently. [`Replica::stopped`](crate::Replica::stopped) returns the reason.
     #[error("the node has stopped: call another node")]
     Stopped,
-    /// 65,536 calls or 64 MiB of commands are in flight, or so is another change of membership. Try again soon.
+    /// The node is applying backpressure: 65,536 calls or 64 MiB of commands are in flight, or another
+    /// membership change is in progress. Retry soon.
     #[error("the node has too many calls in flight: try again soon")]
     Busy,
     /// The call cannot succeed until this cause is fixed.
@@ -154,11 +156,11 @@ fn advice(leader: Option<&str>) -> String {
     )
 }
 
-/// A [`Watch`](crate::Watch) or a [`Follower`](crate::Follower) has no next event.
+/// The reason why a [`Watch`](crate::Watch) or a [`Follower`](crate::Follower) returned no event.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WatchError {
-    /// No leader has answered for five seconds. Nothing is lost: call again to continue.
+    /// No leader has responded for five seconds. Nothing is lost: call again to continue.
     #[error("no leader has answered for 5 s; the last attempt failed at {cause}")]
     NoLeader {
         /// The address and the error of the last attempt.
@@ -174,8 +176,8 @@ pub enum WatchError {
     /// The watch has expired or was cancelled, or its token is not from this cluster and topic. Start a new one.
     #[error("the watch has expired, or its token is not from this cluster and topic: start a new watch")]
     Gone,
-    /// A follower has fallen more than [`Options::watch_bytes_max`](crate::Options::watch_bytes_max) behind, or its node
-    /// has installed a snapshot. It has ended, so follow again.
+    /// A follower has fallen more than [`Options::watch_bytes_max`](crate::Options::watch_bytes_max) behind,
+    /// or its node has installed a snapshot. The subscription has ended, so call `follow` again.
     #[error("the follower has fallen too far behind, and has missed events: follow again")]
     Lagged,
     /// The node of a follower has stopped, or the runtime of a watch has ended.

@@ -14,16 +14,18 @@ use crate::options::EVENT_BYTES_MIN;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Event {
-    /// The number of this event among all events of the cluster, from 1. It is equal on all nodes.
+    /// The position of this event among all events of the cluster, starting at 1. It is the same on all
+    /// nodes.
     pub position: u64,
-    /// The topic of [`Events::emit`](crate::Events::emit).
+    /// The topic that was passed to [`Events::emit`](crate::Events::emit).
     pub topic: Vec<u8>,
-    /// The payload of [`Events::emit`](crate::Events::emit).
+    /// The payload that was passed to [`Events::emit`](crate::Events::emit).
     pub payload: Vec<u8>,
 }
 
-/// The events after a listing of [`Replica::follow`](crate::Replica::follow), in order, and without a gap or a repeat.
-/// It may move to any thread. Dropping it frees its events.
+/// An in-process subscription, created by [`Replica::follow`](crate::Replica::follow). It returns the events
+/// after that call's read, in order, without gaps or duplicates. It may move to any thread. Dropping it frees
+/// its buffered events.
 pub struct Follower {
     backlog: Arc<Mutex<Backlog>>,
     position: u64,
@@ -47,12 +49,13 @@ pub(crate) struct Feed {
 }
 
 impl Follower {
-    /// Waits for the next event. If the future is dropped, no event is lost.
+    /// Waits for the next event. Cancel-safe: if the future is dropped, no event is lost.
     ///
     /// # Errors
     ///
-    /// [`WatchError::Lagged`] and [`WatchError::Stopped`] end the follower. [`WatchError::NoLeader`] comes each five
-    /// seconds while the node has no leader, and may thus miss new events. Nothing is lost, so call again.
+    /// [`WatchError::Lagged`] and [`WatchError::Stopped`] end the follower. [`WatchError::NoLeader`] is
+    /// returned every five seconds while the node has no leader, and so may not be receiving new events.
+    /// Nothing is lost, so call again.
     pub async fn next(&mut self) -> Result<Arc<Event>, WatchError> {
         poll_fn(|cx| {
             let mut backlog = lock(&self.backlog);
@@ -71,7 +74,8 @@ impl Follower {
         .await
     }
 
-    /// The position of the last returned event. Before the first one, that of the last event that the listing includes.
+    /// The position of the last returned event. Before the first event is returned, this is the position of
+    /// the last event that the initial read includes.
     pub fn position(&self) -> u64 {
         self.position
     }

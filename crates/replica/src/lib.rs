@@ -4,9 +4,9 @@
 //! |---|---|
 //! | [`Machine`] | your state: `apply`, `snapshot` and `restore` |
 //! | [`Options`] | a node's id, its addresses and the cluster's secret |
-//! | [`Replica`] | one node, for the tasks of its thread: `propose`, `read`, `follow`, `backup`, and changes of membership |
+//! | [`Replica`] | one node, for the tasks of its thread: `propose`, `read`, `follow`, `backup`, and membership changes |
 //! | [`Handle`] | the same calls for any thread, such as the handlers of axum |
-//! | [`Watch`] | the events of a topic, in any process and across its restarts |
+//! | [`Watch`] | a durable subscription to a topic, from any process and across its restarts |
 //!
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]

@@ -8,59 +8,68 @@ use samestep_emission::{Fingerprint, Target};
 
 use crate::records;
 
-/// The state that each node has. A new cluster starts with [`Default::default`].
+/// The state machine that the cluster replicates. A new cluster starts with [`Default::default`].
 pub trait Machine: Default + 'static {
     /// The result of a command, which [`Replica::propose`](crate::Replica::propose) returns.
     type Reply: 'static;
 
-    /// The version of this code. Raise it whenever `apply` or the bytes of `snapshot` change, and let `apply` use the
-    /// new behaviour only if [`Events::version`] has reached it. Once all members have run a version, a node with a
-    /// lower one stops with [`Error::Outdated`](crate::Error::Outdated).
+    /// The version of the machine's code. Increase it whenever the behaviour of `apply` or the encoding of
+    /// `snapshot` changes, and let `apply` use the new behaviour only once [`Events::version`] has reached
+    /// it. After all members have run a version, a node with a lower version stops with
+    /// [`Error::Outdated`](crate::Error::Outdated).
     const VERSION: u32 = 0;
 
-    /// Applies a committed command. Each node applies the same commands in the same order, and again after a restart.
+    /// Applies a committed command. Each node applies the same commands in the same order, and reapplies them
+    /// after a restart.
     ///
-    /// The new state and the events must depend only on the old state, on `command`, and on the time and version in
-    /// `events`. So put random numbers into the command, and iterate over no `HashMap`. Answer an invalid command with a
-    /// reply: a panic stops each node, also after its restart.
+    /// The new state and the events must depend only on the old state, on `command`, and on the time and
+    /// version in `events`. So put random numbers into the command, and do not iterate over a `HashMap`.
+    /// Return an error reply for an invalid command, because a panic stops every node, and recurs after each
+    /// restart.
     fn apply(&mut self, command: &[u8], events: &mut Events) -> Self::Reply;
 
-    /// Returns the current state, in parts of any length, such as one for each key.
+    /// Serializes the current state as a sequence of parts of any length, such as one part per key.
     ///
-    /// This call blocks the node, so it must return quickly. The node continues to apply commands while it reads the
-    /// parts, so the iterator owns its data. Keep a large state in a map that is copied on write, such as
-    /// `imbl::OrdMap`, clone that, and encode each part only when the iterator reaches it.
+    /// This call blocks the node, so it must return quickly. The node continues to apply commands while it
+    /// reads the parts, so the iterator must own its data. Keep a large state in a copy-on-write map, such as
+    /// `imbl::OrdMap`, clone the map, and encode each part only when the iterator reaches it.
     ///
-    /// Equal states must give the same bytes, in any order. The nodes compare digests of these bytes, and stop with
-    /// [`Error::Diverged`](crate::Error::Diverged) if they differ. While the state is small, a node also restores a
-    /// snapshot and compares it, so that a mistake stops the first test with [`Error::Machine`](crate::Error::Machine).
+    /// Equal states must produce the same bytes, in any order. The nodes compare digests of these bytes, and
+    /// stop with [`Error::Diverged`](crate::Error::Diverged) if they differ. While the state is small, a node
+    /// also restores a snapshot and compares it, so that a mistake stops the first test with
+    /// [`Error::Machine`](crate::Error::Machine).
     fn snapshot(&self) -> Box<dyn Iterator<Item = Vec<u8>>>;
 
-    /// Adds one part of a snapshot. The node passes all parts in their order to a default machine. So that must be
-    /// empty: an entry of the default would return after a command has removed it.
+    /// Restores one part of a snapshot. The node passes all parts, in order, to a machine created by
+    /// `Default`. That machine must be empty, or else keys that a command has deleted reappear after a
+    /// restore.
     ///
     /// # Errors
     ///
     /// An error stops the node with [`Error::Machine`](crate::Error::Machine).
     fn restore(&mut self, part: &[u8]) -> Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
-    /// The earliest time at which [`Self::expire`] has work, such as the end of a lease. Default: none. It must depend
-    /// only on the state. The node calls it up to once per millisecond, so keep the deadlines in order.
+    /// Returns the earliest time at which [`Self::expire`] has work to do, such as the expiry of a lease.
+    /// Default: none. The result must depend only on the state. The node calls this method up to once per
+    /// millisecond, so keep the deadlines in a sorted collection.
     fn deadline(&self) -> Option<SystemTime> {
         None
     }
 
-    /// Handles some or all of the work that is due at [`Events::time`]. Each node calls it at the same point of the log,
-    /// and again while [`Self::deadline`] is not after that time, before any command sees the time. So a large backlog
-    /// can take many short calls, up to a million. It must be deterministic, like [`Self::apply`].
+    /// Performs some or all of the work that is due at [`Events::time`]. Each node calls this method at the
+    /// same position in the log, and repeats the call until [`Self::deadline`] is later than that time. Only
+    /// then does a command see that time. So a large backlog can be split into many short calls, up to a
+    /// million. This method must be deterministic, like [`Self::apply`].
     ///
-    /// While the cluster has a leader, the call comes within a tenth of the election timeout, and the time of a commit.
+    /// While the cluster has a leader, the call follows the deadline within a tenth of the election timeout
+    /// plus the commit latency.
     fn expire(&mut self, events: &mut Events) {
         let _ = events;
     }
 }
 
-/// The time and the version that a command sees, and the events that it emits. They commit with it, all or none.
+/// The context of a command: the cluster's time and version, and the events that the command emits. The
+/// events commit atomically with the command.
 #[derive(Default)]
 pub struct Events {
     /// For each event, its topic as a record, and then its payload.
@@ -78,8 +87,8 @@ pub struct Events {
 }
 
 impl Events {
-    /// Sends `payload` to each [`Watch`](crate::Watch) of `topic`, and to each [`Follower`](crate::Follower) of one of
-    /// its prefixes. If topic and payload together exceed 4 MiB or
+    /// Sends `payload` to each [`Watch`](crate::Watch) of `topic`, and to each [`Follower`](crate::Follower)
+    /// of a prefix of `topic`. If topic and payload together exceed 4 MiB or
     /// [`Options::watch_bytes_max`](crate::Options::watch_bytes_max), the watches get
     /// [`WatchError::Lost`](crate::WatchError::Lost) instead.
     pub fn emit(&mut self, topic: impl AsRef<[u8]>, payload: impl AsRef<[u8]>) {
@@ -92,13 +101,14 @@ impl Events {
         }
     }
 
-    /// The leader's wall clock when it took the command, in whole milliseconds. It is equal on all nodes, and never
-    /// decreases. If a leader's clock is behind that of an earlier one, the time continues from the earlier one's.
+    /// The leader's wall-clock time when it accepted the command, in whole milliseconds. It is the same on
+    /// all nodes, and never decreases. If a new leader's clock is behind an earlier leader's, the time
+    /// continues from the earlier leader's time.
     pub fn time(&self) -> SystemTime {
         UNIX_EPOCH + Duration::from_millis(self.time_ms)
     }
 
-    /// The lowest [`Machine::VERSION`] of all members, at this point of the log. It never decreases.
+    /// The lowest [`Machine::VERSION`] among all members, at this position in the log. It never decreases.
     pub fn version(&self) -> u32 {
         self.version
     }

@@ -9,11 +9,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Member {
-    /// The id of [`Options::new`](crate::Options::new).
+    /// The id that was passed to [`Options::new`](crate::Options::new).
     pub id: u64,
     /// The host and port at which its peers reach it.
     pub address: String,
-    /// Whether it votes. A new member votes after it has caught up.
+    /// Whether the member is a voter. A new member becomes a voter after it has caught up.
     pub is_voter: bool,
 }
 

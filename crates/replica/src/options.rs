@@ -10,7 +10,7 @@ use samestep_provider_traits::Providers;
 
 use crate::error::Error;
 
-/// The settings of one node. Give each start of a node the same id and directory.
+/// The settings of one node. Use the same id and directory each time that the node starts.
 #[derive(Clone)]
 pub struct Options {
     pub(crate) id: u64,
@@ -31,8 +31,9 @@ pub struct Options {
 }
 
 impl Options {
-    /// Creates the options of the node `id`, from 1, which listens for its peers and watchers on `listen`, such as
-    /// `0.0.0.0:7000`. All nodes of a cluster share `secret`, of at least 16 random bytes.
+    /// Creates the options for the node `id`, which must be at least 1. The node listens for peers and
+    /// watchers on `listen`, such as `0.0.0.0:7000`. All nodes of a cluster share `secret`, which must
+    /// contain at least 16 random bytes.
     ///
     /// ```
     /// # use samestep_replica::Options;
@@ -57,11 +58,13 @@ impl Options {
         }
     }
 
-    /// Sets the ids and addresses of the first members, among them this node. Default: none, so the node waits for
-    /// [`Replica::add_member`](crate::Replica::add_member). The cluster begins once all founders run with the same list.
+    /// Sets the ids and addresses of the initial members that bootstrap the cluster, including this node.
+    /// Default: none, so the node waits for [`Replica::add_member`](crate::Replica::add_member). The cluster
+    /// forms once all founders are running with the same list.
     ///
-    /// Founders with empty directories begin a new cluster. So no member may have this option once the cluster could
-    /// survive the loss of all founders: restart a sole founder without it before you add the third member.
+    /// Founders with empty directories bootstrap a new cluster. So no member may keep this option once the
+    /// cluster could survive the loss of all founders. For example, restart a sole founder without this
+    /// option before you add the third member.
     #[must_use]
     pub fn founders(mut self, founders: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
         self.founders = founders.into_iter().map(|(id, address)| (id, address.into())).collect();
@@ -69,78 +72,88 @@ impl Options {
         self
     }
 
-    /// Sets new addresses of members, which may include this node. Default: those of [`Self::founders`]. The node tries
-    /// them besides the stored ones. The leader stores the address that a member has for itself, once it works.
+    /// Sets new addresses for members, which may include this node. Default: the addresses in
+    /// [`Self::founders`]. The node tries these addresses in addition to the stored ones. The leader stores
+    /// the address that a member reports for itself, once that address works.
     #[must_use]
     pub fn addresses(mut self, addresses: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
         self.addresses = addresses.into_iter().map(|(id, address)| (id, address.into())).collect();
         self
     }
 
-    /// Begins the new cluster with the state in `path`, which is relative to the providers' root. It is a file of
-    /// [`Replica::backup`](crate::Replica::backup), or the directory of a node that has stopped. Default: an empty state.
+    /// Bootstraps the new cluster from the state at `path`, which is relative to the providers' root. The
+    /// path names a file that [`Replica::backup`](crate::Replica::backup) wrote, or the directory of a
+    /// stopped node. Default: an empty state.
     ///
-    /// Give it to at least one founder, and give all founders empty directories. The new cluster refuses the old nodes
-    /// and tokens. Later starts ignore the option.
+    /// Set this option on at least one founder, and start all founders with empty directories. The new
+    /// cluster rejects the old cluster's nodes and tokens. Later starts ignore the option.
     #[must_use]
     pub fn restore_from(mut self, path: impl Into<PathBuf>) -> Self {
         self.restore_from = Some(path.into());
         self
     }
 
-    /// Adds a secret that the node accepts, and that it tries on peers that refuse its own. Default: none. To rotate the
-    /// secret, restart each node with the new one and with the old one here. Then restart each without the old one.
+    /// Adds a secondary secret, which the node accepts from peers, and tries if a peer rejects the primary
+    /// secret. Default: none. To rotate the secret, restart each node with the new secret as the primary and
+    /// the old one here. Then restart each node without the old secret.
     #[must_use]
     pub fn also_accept(mut self, secret: impl AsRef<[u8]>) -> Self {
         self.secrets.push(secret.as_ref().to_vec());
         self
     }
 
-    /// Adds a secret of at least 16 random bytes, which allows a [`Watch`](crate::Watch) of any topic and nothing else.
-    /// Default: none, so watchers need the secret of the nodes.
+    /// Adds a secret of at least 16 random bytes, which authorizes a [`Watch`](crate::Watch) of any topic,
+    /// and nothing else. Default: none, so watchers need the secret of the nodes.
     #[must_use]
     pub fn watch_secret(mut self, secret: impl AsRef<[u8]>) -> Self {
         self.watch_secrets.push(secret.as_ref().to_vec());
         self
     }
 
-    /// Sets the node's directory, relative to the providers' root. Default: `replica`. A new one gets the mode 700.
+    /// Sets the node's directory, relative to the providers' root. Default: `replica`. A new directory is
+    /// created with mode 700.
     #[must_use]
     pub fn dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.dir = dir.into();
         self
     }
 
-    /// Sets the time without a leader after which a node calls an election; it waits up to twice as long. Default:
-    /// 500 ms. Range: 10 ms to 1 min. Below one and a half round trips, leaders change without need.
+    /// Sets the election timeout: a node that does not hear from a leader starts an election after one to two
+    /// times this duration. Default: 500 ms. Range: 10 ms to 1 min. A value below one and a half round trips
+    /// causes needless leader changes.
     #[must_use]
     pub const fn election_timeout(mut self, timeout: Duration) -> Self {
         self.election_timeout = timeout;
         self
     }
 
-    /// Sets the growth of the log after which the node makes a snapshot. The log also grows by at least half of the last
-    /// snapshot. Default: 64 MiB. Range: at least 1. The log keeps up to twice as much. With less, a follower that lags needs a
-    /// snapshot sooner. With more, a start takes longer, and holds that many bytes in memory. In some runs of a
-    /// simulation, the seed replaces the default with a few kilobytes.
+    /// Sets the number of bytes by which the log grows between snapshots. The log also grows by at least half
+    /// the size of the last snapshot. Default: 64 MiB. Range: at least 1.
+    ///
+    /// The log retains up to twice this amount. With a lower value, a lagging Raft follower needs a snapshot
+    /// sooner. With a higher value, startup takes longer, and loads that many bytes into memory. In some
+    /// simulated runs, the seed replaces the default with a few kilobytes.
     #[must_use]
     pub const fn snapshot_bytes(mut self, bytes: u64) -> Self {
         self.snapshot_bytes = bytes;
         self
     }
 
-    /// Sets the bytes of events that may wait for one watch, where each event counts at least 256. Default: 64 MiB.
-    /// Range: 1 KiB to 1 GiB. All watches together may have twice as much, in the memory of each node. Beyond a limit,
-    /// the slowest watch gets [`WatchError::Lost`](crate::WatchError::Lost). The leader's value applies to all nodes.
-    /// A node's own value limits its [followers](crate::Follower) in the same way.
+    /// Sets the maximum size of the pending events of one watch, in bytes. Each event counts as at least 256
+    /// bytes. Default: 64 MiB. Range: 1 KiB to 1 GiB.
+    ///
+    /// All watches together may use twice this amount, in the memory of each node. If either limit is
+    /// exceeded, the slowest watch returns [`WatchError::Lost`](crate::WatchError::Lost). The leader's value
+    /// applies to all nodes. A node's own value limits its [followers](crate::Follower) in the same way.
     #[must_use]
     pub const fn watch_bytes_max(mut self, bytes: u64) -> Self {
         self.watch_bytes_max = bytes;
         self
     }
 
-    /// Sets the time for which a watch may stay disconnected, before the leader removes it. Default: 10 min. Range: at
-    /// least 1 s. With less, a watcher that restarts slowly gets [`WatchError::Gone`](crate::WatchError::Gone).
+    /// Sets how long a watch may stay disconnected before the leader removes it. Default: 10 min. Range: at
+    /// least 1 s. If the value is too low, a watcher that restarts slowly receives
+    /// [`WatchError::Gone`](crate::WatchError::Gone).
     #[must_use]
     pub const fn watch_expiry(mut self, expiry: Duration) -> Self {
         self.watch_expiry = expiry;

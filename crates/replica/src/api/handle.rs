@@ -18,10 +18,11 @@ use crate::machine::Machine;
 use crate::metrics::Metrics;
 use crate::node::notices::Notices;
 
-/// One node of a cluster, for any thread. It is `Send`, `Sync` and `Clone` if the machine's replies are `Send`. The
-/// machine itself stays on the node's thread, where the closures of reads run too.
+/// A thread-safe handle to one node of a cluster. It is `Send`, `Sync` and `Clone` if the machine's replies
+/// are `Send`. The machine stays on the node's thread, and the closures of reads run on that thread too.
 ///
-/// Each call works like the one of [`Replica`] with the same name. Dropping the last handle stops the node as a kill does.
+/// Each method works like the method of [`Replica`] with the same name. Dropping the last handle stops the
+/// node abruptly, like a kill.
 pub struct Handle<M: Machine> {
     intake: Arc<Intake<M::Reply>>,
     notices: Arc<Notices>,
@@ -80,12 +81,13 @@ impl<M: Machine> Handle<M> {
         handle.await.unwrap_or(Err(Error::Panicked))
     }
 
-    /// See [`Replica::propose`].
+    /// Replicates `command`, and returns the machine's reply. See [`Replica::propose`].
     pub async fn propose(&self, command: impl AsRef<[u8]>) -> Result<M::Reply, CallError> {
         self.intake.propose(command.as_ref()).await
     }
 
-    /// See [`Replica::read`]. A panic in `read` continues in the caller, and does not stop the node.
+    /// Performs a linearizable read. See [`Replica::read`]. A panic in `read` propagates to the caller, and
+    /// does not stop the node.
     pub async fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce(&M) -> T + Send + 'static,
@@ -93,7 +95,7 @@ impl<M: Machine> Handle<M> {
         Ok(self.visit(false, None, read).await?.0)
     }
 
-    /// See [`Replica::read_stale`].
+    /// Reads this node's state, which may be stale. See [`Replica::read_stale`].
     pub async fn read_stale<T: Send + 'static>(
         &self,
         read: impl FnOnce(&M) -> T + Send + 'static,
@@ -101,7 +103,8 @@ impl<M: Machine> Handle<M> {
         Ok(self.visit(true, None, read).await?.0)
     }
 
-    /// See [`Replica::follow`].
+    /// Performs a linearizable read, and subscribes to all later events under a topic prefix. See
+    /// [`Replica::follow`].
     pub async fn follow<T: Send + 'static>(
         &self,
         prefix: impl AsRef<[u8]>,
@@ -111,46 +114,48 @@ impl<M: Machine> Handle<M> {
         Ok((listing, follower.expect("a job with a prefix must get a follower")))
     }
 
-    /// See [`Replica::watch`]. The watch works while the node's thread runs.
+    /// Starts a durable subscription to `topic`. See [`Replica::watch`]. The watch works as long as the
+    /// node's thread runs.
     pub async fn watch(&self, topic: impl AsRef<[u8]>) -> Result<Watch, WatchError> {
         self.submit(|done| Job::Watch(topic.as_ref().to_vec(), done))
             .await
             .unwrap_or(Err(WatchError::Stopped))
     }
 
-    /// See [`Replica::add_member`].
+    /// Adds a node to the cluster. See [`Replica::add_member`].
     pub async fn add_member(&self, id: u64, address: &str) -> Result<(), CallError> {
         self.change(id, Some(address.to_owned())).await
     }
 
-    /// See [`Replica::remove_member`].
+    /// Removes a node from the cluster. See [`Replica::remove_member`].
     pub async fn remove_member(&self, id: u64) -> Result<(), CallError> {
         self.change(id, None).await
     }
 
-    /// See [`Replica::backup`].
+    /// Writes a backup of the state to `path`. See [`Replica::backup`].
     pub async fn backup(&self, path: impl AsRef<Path>) -> Result<u64, CallError> {
         self.submit(|done| Job::Backup(path.as_ref().to_owned(), done))
             .await
             .unwrap_or(Err(CallError::Stopped))
     }
 
-    /// See [`Replica::leader_change`].
+    /// Waits until the leader differs from `known`. See [`Replica::leader_change`].
     pub async fn leader_change(&self, known: Option<u64>) -> Result<Option<u64>, CallError> {
         self.notices.leader_change(known).await
     }
 
-    /// See [`Replica::metrics`]. The node renews them ten times per election timeout, and at each change of the leader.
+    /// Returns the node's latest metrics. See [`Replica::metrics`]. The node refreshes them ten times per
+    /// election timeout, and at each leader change.
     pub fn metrics(&self) -> Metrics {
         self.notices.metrics()
     }
 
-    /// See [`Replica::stopped`].
+    /// Waits until the node stops, and returns the reason. See [`Replica::stopped`].
     pub async fn stopped(&self) -> Error {
         self.notices.stopped().await
     }
 
-    /// See [`Replica::close`].
+    /// Shuts the node down gracefully. See [`Replica::close`].
     pub async fn close(self) -> Result<(), Error> {
         match self.submit(Job::Close).await {
             Ok(closed) => closed,

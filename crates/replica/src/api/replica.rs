@@ -16,11 +16,12 @@ use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::options::Options;
 
-/// One node of a cluster, for the tasks of one thread. Clones are handles to the same node. [`Self::handle`] returns one
-/// for other threads.
+/// A handle to one node of a cluster, for the tasks of the node's thread. Clones are handles to the same
+/// node. [`Self::handle`] returns a handle for other threads.
 ///
-/// The node's own tasks do all the work, so any future may be dropped. Dropping the last handle stops the node as a kill
-/// does, which loses nothing. [`Self::close`] also spares the cluster an election timeout.
+/// The node's own tasks do all the work, so any future may be dropped. Dropping the last handle stops the
+/// node abruptly, like a kill, which loses no data. [`Self::close`] also transfers the leadership, so the
+/// cluster need not wait for an election timeout.
 pub struct Replica<M: Machine, P: Providers>(Rc<Owner<M, P>>);
 
 struct Owner<M: Machine, P: Providers>(Rc<Node<M, P>>);
@@ -70,19 +71,20 @@ impl<M: Machine, P: Providers> Replica<M, P> {
         Ok(Self(Rc::new(Owner(Box::pin(Node::start(world, options, Some(invariants))).await?))))
     }
 
-    /// Returns a handle for any thread. It keeps the node running, as a clone of this one does.
+    /// Returns a thread-safe handle. Like a clone of this handle, it keeps the node running.
     pub fn handle(&self) -> Handle<M> {
         let (handle, jobs) = handle::pair(self);
         drop(self.node().world.task().spawn("replica handle", handle::serve(self.clone(), jobs)));
         handle
     }
 
-    /// Replicates `command`, of at most 4 MiB. Returns the machine's reply once a majority has synced the command, and
-    /// this node has applied it. Each node accepts commands. The call lasts through a change of the leader, and never
-    /// applies its command twice.
+    /// Replicates `command`, which is limited to 4 MiB. Returns the machine's reply once a quorum has synced
+    /// the command and this node has applied it. Any node accepts commands. The call survives a leader
+    /// change, and never applies its command twice.
     ///
-    /// Concurrent calls share their syncs and messages. They apply in the order in which they are first polled. If the
-    /// future is dropped, the command may still apply.
+    /// Concurrent calls are batched, so they share syncs and messages. Their commands are applied in the
+    /// order in which the futures are first polled. If the future is dropped, the command may still be
+    /// applied.
     #[doc = example!(
         "match node.propose(\"add resize a.png\").await {"
         "    Ok(len) => println!(\"{len} jobs wait\"),"
@@ -92,25 +94,27 @@ impl<M: Machine, P: Providers> Replica<M, P> {
     )]
     /// # Errors
     ///
-    /// See [`CallError`]. Without a majority, the call ends after five election timeouts at the latest. With one, it
-    /// ends after 60 election timeouts in which the node has applied nothing.
+    /// See [`CallError`]. Without a quorum, the call fails within five election timeouts. With a quorum, it
+    /// fails if the node applies nothing for 60 election timeouts.
     pub async fn propose(&self, command: impl AsRef<[u8]>) -> Result<M::Reply, CallError> {
         self.node().intake.propose(command.as_ref()).await
     }
 
-    /// Calls `read` with a state that has each command that any node confirmed before this call. So reads and commands
-    /// are linearizable. Each node can read. A read costs one round trip to a majority, and no sync.
+    /// Performs a linearizable read: calls `read` with a state that includes every command that any node
+    /// acknowledged before this call. Any node can serve reads. A read costs one round trip to a quorum, and
+    /// no sync.
     #[doc = example!("let first = node.read(|jobs| jobs.0.first().cloned()).await?;")]
     /// # Errors
     ///
-    /// [`CallError::Refused`] after the same times as [`Self::propose`], [`CallError::Busy`] or [`CallError::Stopped`].
+    /// [`CallError::Refused`] after the same timeouts as [`Self::propose`], [`CallError::Busy`] or
+    /// [`CallError::Stopped`].
     pub async fn read<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, CallError> {
         self.node().confirm_read().await?;
         Ok(read(&self.node().core.borrow().state.machine))
     }
 
-    /// Calls `read` with this node's state, without asking a majority. The state may lack any number of confirmed
-    /// commands, and may be older after a restart. It has only committed ones.
+    /// Calls `read` with this node's state, without contacting a quorum. The state includes only committed
+    /// commands, but may be arbitrarily stale, and may move backwards after a restart.
     ///
     /// # Errors
     ///
@@ -121,8 +125,9 @@ impl<M: Machine, P: Providers> Replica<M, P> {
         Ok(read(&self.node().core.borrow().state.machine))
     }
 
-    /// Calls `list` like [`Self::read`]. The follower then returns each later event whose topic begins with `prefix`. So
-    /// no change is missed or seen twice. This node serves the follower, without a connection or an entry in the log.
+    /// Calls `list` as a linearizable read, like [`Self::read`], and subscribes to all later events whose
+    /// topic begins with `prefix`. So no change is missed or seen twice. This node serves the subscription
+    /// locally, without a connection or a log entry.
     #[doc = example!(
         "let (mut jobs, mut follower) = node.follow(\"jobs/\", |jobs| jobs.0.clone()).await?;"
         "while let Ok(event) = follower.next().await {"
@@ -141,8 +146,9 @@ impl<M: Machine, P: Providers> Replica<M, P> {
         Ok((listing, self.node().update(|core| core.follow(prefix.as_ref()))))
     }
 
-    /// Starts a watch of `topic`, like [`Watch::start`] with this cluster's addresses and secret. The watch follows the
-    /// leader, so it works on each node. If the events need not survive a restart, [`Self::follow`] is cheaper.
+    /// Starts a durable subscription to `topic`, like [`Watch::start`] with this cluster's addresses and
+    /// secret. The watch connects to the current leader, so it works on any node. If the events need not
+    /// survive a restart, [`Self::follow`] is cheaper.
     #[doc = example!(
         "let mut watch = node.watch(\"jobs/done\").await?;"
         "let (event, token) = (watch.next().await?, watch.token()); // store both in one step"
@@ -156,12 +162,13 @@ impl<M: Machine, P: Providers> Replica<M, P> {
             .await
     }
 
-    /// Adds the node `id`, which its peers reach at `address`. Start that node first, with an empty directory, no
-    /// founders, and an id that the cluster has never had. If `id` is a member that now runs at `address`, the call
-    /// stores that address. Each node accepts this call.
+    /// Adds the node `id`, which its peers reach at `address`. Start that node first, with an empty
+    /// directory, no founders, and an id that the cluster has never used. If `id` is an existing member that
+    /// now runs at `address`, the call updates its address. Any node accepts this call.
     ///
-    /// The node gets a snapshot and the log, and then its vote. The call returns after that, and a retry waits again.
-    /// If the node fails while it catches up, the call waits for it, or until you remove the member.
+    /// The new node receives a snapshot and the log, and then becomes a voter. The call returns after that
+    /// promotion, and a retry waits for it too. If the node fails while it catches up, the call waits until
+    /// the node returns or you remove it.
     #[doc = example!(
         "node.remove_member(3).await?; // it has failed for good"
         "node.add_member(4, \"db-4:7000\").await?;"
@@ -173,9 +180,10 @@ impl<M: Machine, P: Providers> Replica<M, P> {
         Box::pin(self.node().change_member(id, Some(address))).await
     }
 
-    /// Removes the node `id` for good. If it runs, it stops with [`Error::Removed`]. If it leads, it hands over first.
-    /// Each node accepts this call. It refuses a removal after which no majority of the voters would answer. To replace a
-    /// node that has failed, remove it first.
+    /// Permanently removes the node `id`. If that node is running, it stops with [`Error::Removed`]. If it is
+    /// the leader, it first transfers its leadership. Any node accepts this call. The call fails if the
+    /// responsive voters would not form a quorum after the removal. To replace a failed node, remove it
+    /// first.
     ///
     /// # Errors
     ///
@@ -184,11 +192,12 @@ impl<M: Machine, P: Providers> Replica<M, P> {
         Box::pin(self.node().change_member(id, None)).await
     }
 
-    /// Writes the state to the file `path`, which is relative to the providers' root, while the node serves. The file has
-    /// each command that was confirmed before this call. Returns the index of its last entry.
+    /// Writes an online backup of the state to the file `path`, which is relative to the providers' root. The
+    /// backup includes every command that was acknowledged before this call. Returns the index of its last
+    /// entry.
     ///
-    /// The file replaces an existing one once it is complete and durable. It is not encrypted, and has the mode 600.
-    /// [`Options::restore_from`] begins a new cluster with it.
+    /// The file replaces an existing one once it is complete and durable. It is not encrypted, and its mode
+    /// is 600. [`Options::restore_from`] bootstraps a new cluster from it.
     #[doc = example!("let index = node.backup(\"monday.backup\").await?;")]
     /// # Errors
     ///
@@ -197,7 +206,8 @@ impl<M: Machine, P: Providers> Replica<M, P> {
         self.node().backup(path.as_ref()).await
     }
 
-    /// Waits until this node knows another leader than `known`, and returns its id. `None` stands for no leader.
+    /// Waits until this node's view of the leader differs from `known`, and returns the new leader's id.
+    /// `None` means that no leader is known.
     #[doc = example!(
         "let mut leader = None;"
         "while let Ok(new) = node.leader_change(leader).await {"
@@ -212,7 +222,8 @@ impl<M: Machine, P: Providers> Replica<M, P> {
         self.node().notices.leader_change(known).await
     }
 
-    /// The current state of this node. It may be out of date, as on a deposed leader.
+    /// Returns this node's current metrics. Its view of the cluster may be stale, for example on a deposed
+    /// leader.
     pub fn metrics(&self) -> Metrics {
         self.node().core.borrow().metrics()
     }
@@ -222,8 +233,9 @@ impl<M: Machine, P: Providers> Replica<M, P> {
         self.node().notices.stopped().await
     }
 
-    /// Stops the node for all handles, and closes its log. First, the commands in flight get their replies, and a leader
-    /// hands over. The call waits for that for at most two election timeouts and four syncs.
+    /// Shuts the node down gracefully for all handles, and closes its log. First, the commands in flight
+    /// receive their replies, and a leader transfers its leadership. The call waits for these steps for at
+    /// most two election timeouts and four syncs.
     #[doc = example!("node.close().await?; // on SIGTERM")]
     /// # Errors
     ///

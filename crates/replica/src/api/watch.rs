@@ -17,13 +17,15 @@ use crate::intake::lock;
 use crate::machine::{fingerprint, split_event};
 use crate::records;
 
-/// The events of one topic, each once and in order, across reconnects and changes of the leader.
+/// A durable subscription to one topic. It returns each event once and in order, across reconnects and leader
+/// changes.
 ///
-/// The cluster keeps each event until the watch has returned it, and [`Self::next`] is called again. After a restart,
-/// [`Self::resume`] continues from a [token](Self::token). A watch that is dropped stays until it
-/// [expires](crate::Options::watch_expiry), so [cancel](Self::cancel) one that you do not resume.
+/// The cluster retains each event until the watch has returned it and [`Self::next`] is called again. After a
+/// restart, [`Self::resume`] continues from a [token](Self::token). A dropped watch remains in the cluster
+/// until it [expires](crate::Options::watch_expiry), so [cancel](Self::cancel) a watch that you will not
+/// resume.
 ///
-/// A task of the providers `P` keeps the connection. The watch itself may move to any thread.
+/// A task of the providers `P` maintains the connection. The watch itself may move to any thread.
 pub struct Watch<P = ()> {
     link: Link,
     providers: PhantomData<fn() -> P>,
@@ -43,9 +45,10 @@ impl Drop for Link {
 }
 
 impl<P: Providers> Watch<P> {
-    /// Starts a watch of `topic`, through the nodes at some of `addresses`. It gets the events of each command that is
-    /// proposed after this call has returned. So to follow a value, start the watch, and then read the value. `secret` is
-    /// that of the nodes, or their [`watch_secret`](crate::Options::watch_secret).
+    /// Starts a watch of `topic`. `addresses` lists some or all of the cluster's nodes. The watch receives
+    /// the events of every command that is proposed after this call returns. So to track a value, start the
+    /// watch first, and then read the value. `secret` is the nodes' secret, or their
+    /// [`watch_secret`](crate::Options::watch_secret).
     ///
     /// # Errors
     ///
@@ -60,7 +63,8 @@ impl<P: Providers> Watch<P> {
         Self::begin(&world, addresses, vec![secret.as_ref().to_vec()], topic.as_ref()).await
     }
 
-    /// Continues the watch of `topic` after the event of `token`. It connects in the first call of [`Self::next`].
+    /// Resumes the watch of `topic` after the event that `token` identifies. The watch connects in the first
+    /// call of [`Self::next`].
     ///
     /// # Errors
     ///
@@ -104,10 +108,10 @@ impl<P: Providers> Watch<P> {
 }
 
 impl<P> Watch<P> {
-    /// Waits for the payload of the next event. If the future is dropped, no event is lost.
+    /// Waits for the payload of the next event. Cancel-safe: if the future is dropped, no event is lost.
     ///
-    /// While the call waits without an error, a leader confirms four times per second that there is no event. A leader
-    /// that has lost its majority stops that within two election timeouts.
+    /// While the call waits without an error, a leader confirms four times per second that there is no event.
+    /// A leader that has lost its quorum stops confirming within two election timeouts.
     ///
     /// # Errors
     ///
@@ -116,8 +120,9 @@ impl<P> Watch<P> {
         self.link.wait(Want::Events, |mailbox| take_event(mailbox, &self.link.topic)).await
     }
 
-    /// The position after the last returned event, as a line of text. Store it in one atomic step with the effects of
-    /// that event, before you call [`Self::next`] again. Then each event takes effect once, even across crashes.
+    /// Returns a resume token: the position after the last returned event, as one line of text. Store it
+    /// atomically with the effects of that event, before you call [`Self::next`] again. Then each event takes
+    /// effect exactly once, even across crashes.
     pub fn token(&self) -> String {
         format_token(
             self.link.id,
