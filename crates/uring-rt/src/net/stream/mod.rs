@@ -39,8 +39,9 @@ use crate::sys::{Address, Completion, CompletionHandler, Descriptor, OnDrop, Sub
 /// long transfers straight to the reader. Reads are cancel-safe: if a read's future is dropped, the next read
 /// returns the bytes.
 ///
-/// Short writes of one poll share their packets if more are likely to follow: requests are still unread, or the last poll
-/// had more writes. The bytes leave at the latest when the task returns from its poll, or after 200 ms if it blocks.
+/// Short writes within one poll are coalesced into shared packets if more writes are likely to follow,
+/// because requests are still unread or the previous poll made several writes. The bytes are flushed when the
+/// task returns from its poll, or within about 2 ms if the task computes or blocks instead.
 pub struct UringStream {
     state: Rc<State>,
 }
