@@ -10,8 +10,8 @@ use crate::assertions::checks::Checks;
 use crate::assertions::current::{self, NoWorld};
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
 
-/// Turns [`buggify!`](crate::buggify) on. A site is active in a run with `activation_probability`. An active site returns `true` with
-/// `firing_probability`. Both range from 0.0 to 1.0.
+/// Enables [`buggify!`](crate::buggify). Each site is active in a run with probability `activation_probability`,
+/// and an active site returns `true` with probability `firing_probability`. Both range from 0.0 to 1.0.
 ///
 /// Called within a run of a runner such as [`check`](crate::check), this applies to the rest of that run, and the
 /// active sites are drawn again. Otherwise, it applies to each [`SimWorld`](crate::SimWorld) that this thread steps
@@ -25,8 +25,8 @@ pub fn buggify_init(activation_probability: f64, firing_probability: f64) {
     current::with(|checks| checks.reset_buggify(buggify));
 }
 
-/// Turns [`buggify!`](crate::buggify) off. Called within a run of a runner such as [`check`](crate::check), this applies to the rest of
-/// that run. Otherwise, it applies to each [`SimWorld`](crate::SimWorld) that this thread steps directly.
+/// Disables [`buggify!`](crate::buggify). Called within a run of a runner such as [`check`](crate::check), this applies
+/// to the rest of that run. Otherwise, it applies to each [`SimWorld`](crate::SimWorld) that this thread steps directly.
 pub fn buggify_reset() {
     current::with(|checks| checks.reset_buggify(Buggify::default()));
 }
@@ -54,7 +54,7 @@ pub struct BuggifySite {
     pub active_runs: u64,
     /// Number of times the site was executed.
     pub calls: u64,
-    /// Number of times the site made the program misbehave.
+    /// Number of times the site fired, that is, returned `true`.
     pub fired: u64,
 }
 

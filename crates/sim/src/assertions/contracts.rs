@@ -8,8 +8,8 @@ use crate::assertions::current;
 use crate::assertions::tally::AssertionStats;
 use crate::assertions::{Site, SiteKind};
 
-/// Returns a description of each check that broke its rule, such as a `sometimes` check that never passed. [`SiteKind`]
-/// lists the rules.
+/// Returns a description of each check that violated its rule, such as a `sometimes` check that never passed.
+/// [`SiteKind`] lists the rules.
 ///
 /// Called within a run, this covers that run. Called outside of a run, it covers the tests and
 /// [`SimWorld`](crate::SimWorld)s that this thread has run since
@@ -22,7 +22,7 @@ pub fn validate_assertion_contracts() -> Vec<String> {
     current::with_verdict(|checks| violations(checks)).iter().map(ToString::to_string).collect()
 }
 
-/// A check that broke its rule in the runs so far. [`SiteKind`] lists the rules.
+/// A check that violated its rule in the runs so far. [`SiteKind`] lists the rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ContractViolation {

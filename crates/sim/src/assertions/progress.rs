@@ -6,12 +6,12 @@ use crate::world::{registry::current, try_enter};
 
 /// Counts one unit of useful work, such as a confirmed write. `name` is a plural noun for the report.
 ///
-/// A passing search reports the work of its median run beside that of a run without faults, and warns if it is below a
-/// tenth. After a burst of faults, the search also waits for the next mark, so that the system recovers before it is
-/// hit again.
+/// A passing search reports the work of its median run and that of a run without faults, and warns if it is
+/// below a tenth. After a burst of faults, the search also waits for the next mark, so that the system
+/// recovers before it is hit again.
 ///
-/// Each name is also a kind of call that must go on under a [lasting fault](crate::Node::survives). If a word of the name
-/// is a server, as in `reads at db-1`, the kind must go on only while that server is healthy.
+/// Each name is also a kind of call that must keep succeeding under a [lasting fault](crate::Node::survives). If a
+/// word of the name is a server, as in `reads at db-1`, the kind must succeed only while that server is healthy.
 ///
 /// Call this function from a task, or from a program that runs as a guest. Outside of a run, it does nothing. A test
 /// can use 16 names. Further names are not counted, and cause a warning.

@@ -20,7 +20,7 @@ pub struct Divergence {
     /// The bytes that [`Self::first`] and [`Self::second`] sent, read or wrote, or the paths that they used. `None` if
     /// the events have neither, or if the runs differed at another event when they were repeated to record the bytes.
     pub payloads: Option<(Vec<u8>, Vec<u8>)>,
-    /// Text for people: how both runs ended, and whether the second one ran in this process or in a fresh one.
+    /// A readable note: how both runs ended, and whether the second one ran in this process or in a fresh one.
     pub note: String,
 }
 

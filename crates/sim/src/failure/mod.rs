@@ -82,8 +82,8 @@ pub enum Failure {
         /// All tasks that have not ended.
         tasks: Vec<TaskState>,
     },
-    /// Tasks kept waking themselves or each other, so that simulated time did not advance. The run was stopped at its
-    /// limit of polls at one instant.
+    /// A livelock: tasks kept waking themselves or each other, so that simulated time did not advance. The
+    /// run was stopped at its limit of polls per instant.
     #[error(
         "livelock at {at}: tasks wake themselves or each other without end, so simulated time does not advance; \
          tasks that have not ended:\n{}",
@@ -152,7 +152,7 @@ pub struct TaskPanic {
     pub location: Option<String>,
 }
 
-/// A task that has not ended, and the events that it waits for.
+/// An unfinished task, and the events that it is waiting for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TaskState {

@@ -54,7 +54,7 @@ pub enum NetworkOperation {
 pub enum ConnectionStateChange {
     /// Lets the listener accept all connections that have reached it, without further delay.
     BindComplete,
-    /// Completes a connection attempt immediately, even one that would have had no answer.
+    /// Completes a connection attempt immediately, even one that would have received no response.
     ConnectionReady,
     /// Ends all stalls of the connection, and all stalls of the links that it uses.
     ClogClear,

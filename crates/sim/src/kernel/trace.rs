@@ -175,11 +175,11 @@ pub enum DiskOperation {
     Write,
     /// A file's bytes were made durable.
     Sync,
-    /// The names in a directory were made durable.
+    /// A directory's entries were made durable.
     SyncDir,
     /// A file or directory was renamed.
     Rename,
-    /// The name of a file or directory was removed.
+    /// A directory entry was removed.
     Remove,
     /// A file's length was changed.
     Resize,

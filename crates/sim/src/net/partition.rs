@@ -73,7 +73,7 @@ impl Partitions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Partition {
-    /// Two nodes do not reach each other.
+    /// Two nodes cannot reach each other.
     Pair(NodeId, NodeId),
     /// Messages from one node do not reach another. Messages in the opposite direction pass.
     OneWay {
@@ -82,15 +82,15 @@ pub enum Partition {
         /// The node that does not receive these messages.
         to: NodeId,
     },
-    /// This node and all others do not reach each other.
+    /// This node is isolated from all others, in both directions.
     Isolate(NodeId),
     /// This node receives the messages of all others, but its own messages reach no other node.
     SendFrom(NodeId),
     /// This node's messages reach all others, but it receives none of theirs.
     ReceiveTo(NodeId),
-    /// These nodes and all others do not reach each other. Within each side, messages pass.
+    /// These nodes are separated from all others, in both directions. Within each side, messages pass.
     Side(Vec<NodeId>),
-    /// The nodes in the first list and those in the second do not reach each other. Nodes in neither list reach both.
+    /// The nodes in the first list and those in the second cannot reach each other. Nodes in neither list reach both.
     Between(Vec<NodeId>, Vec<NodeId>),
     /// Of the nodes in this list, each reaches only its two neighbours. The last node and the first are neighbours.
     /// Nodes that are not in the list reach all others.

@@ -8,7 +8,7 @@ use samestep_provider_traits::TaskProvider;
 use crate::world::registry::{BootId, ended, find};
 use crate::world::{SimJoinHandle, WeakSimWorld};
 
-/// Starts tasks on a node, from one boot until the node goes down. Tasks that are started later are cancelled
+/// Spawns tasks on a node, for one boot. Tasks that are spawned after the node goes down are cancelled
 /// immediately.
 #[derive(Clone, Copy, Debug)]
 pub struct SimTaskProvider {

@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::panic::resume_unwind;
 use std::thread;
 
-/// Calls `run` on a new thread, and returns the function's result. Use this to compare worlds that you build by hand.
+/// Calls `run` on a new thread, and returns its result. Use this to compare worlds that you build manually.
 ///
 /// Some code keeps values in thread-local statics. For example, the standard `HashMap` keeps its keys there, and hyper
 /// caches the date there. A second run on the same thread reads the values of the first, so the runs can differ. A new

@@ -284,9 +284,9 @@ impl SimWorld {
         listed
     }
 
-    /// Describes the tasks that have not ended, one per line: name, node, source location of the spawn, number of
-    /// polls, and the event that the task waits for. A task without such an event waits for something outside the
-    /// simulator, such as a channel.
+    /// Describes the unfinished tasks, one per line: name, node, source location of the spawn, number of
+    /// polls, and the event that the task waits for. A task without such an event waits for something outside
+    /// the simulator, such as a channel.
     pub fn task_dump(&self) -> String {
         let mut text = String::new();
         for task in self.task_states() {

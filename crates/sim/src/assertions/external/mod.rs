@@ -22,8 +22,8 @@ pub(crate) use own::decide_buggify;
 
 /// Waits until any process of the run has called `setup_complete` of an Antithesis SDK. Any task can await this.
 ///
-/// In [`Test::setup`](crate::Test::setup), it holds back the clients until a server has made that call. If a client
-/// makes it, use [`Test::faults_after_setup_complete`](crate::Test::faults_after_setup_complete).
+/// In [`Test::setup`](crate::Test::setup), it delays the clients until a server has made that call. If a
+/// client makes it, use [`Test::faults_after_setup_complete`](crate::Test::faults_after_setup_complete).
 ///
 /// # Panics
 ///

@@ -19,7 +19,7 @@ use crate::scenario::context::SimContext;
 use cache::Cache;
 
 impl DiskImage {
-    /// Runs `fill` on a node with an empty disk, and returns its files, synced or not.
+    /// Runs `fill` on a node with an empty disk, and returns an image of its files, synced or not.
     ///
     /// The run has no faults and always the same seed, so each process gets the same image. Call this function once,
     /// outside the definition of the test.
@@ -52,7 +52,7 @@ impl DiskImage {
         Self::fill(fill).0
     }
 
-    /// Does the same as [`Self::prepare`], but keeps the image for later processes of this test binary.
+    /// Like [`Self::prepare`], but caches the image for later processes of this test binary.
     ///
     /// The image is prepared again if the binary has changed, or a file of the machine that a program of
     /// `samestep-guest` has run, read or copied. `key` must contain all other values that `fill` depends on, such as

@@ -42,11 +42,11 @@ impl Endpoint {
 #[non_exhaustive]
 #[repr(u32)]
 pub enum WellKnownToken {
-    /// Answers messages to receivers that do not exist.
+    /// Responds to messages for receivers that do not exist.
     EndpointNotFound = 0,
-    /// Answers each message, to show that the process is alive.
+    /// Responds to each message, to show that the process is alive.
     Ping = 1,
-    /// Answers messages to receivers that the sender must not use.
+    /// Responds to messages for receivers that the sender must not use.
     UnauthorizedEndpoint = 2,
     /// The first token that a program can use for its own well-known receivers.
     FirstAvailable = 3,

@@ -12,8 +12,8 @@ use crate::kernel::NodeId;
 
 /// The files of a disk, from which the servers of many runs start: see [`Node::disk`](crate::Node::disk).
 ///
-/// An image has directories, files, links, modes and owners, but no times. All runs share its bytes, and a run copies only the
-/// parts that it writes. Clones are cheap.
+/// An image stores directories, files, links, modes and owners, but no timestamps. All runs share its bytes,
+/// and a run copies only the parts that it writes. Clones are cheap.
 #[derive(Clone)]
 pub struct DiskImage {
     pub(in crate::disk) tree: Arc<Tree>,
