@@ -157,7 +157,7 @@ fn escaped(text: &str) -> String {
     escape_html(&printable(text))
 }
 
-const LEGEND: [(Effect, &str); 17] = [
+const LEGEND: [(Effect, &str); 19] = [
     (Effect::Crash, "The service is killed or loses power, and starts again."),
     (Effect::PowerCut, "A crash that can lose unsynced data."),
     (Effect::ChildKill, "One child process is killed, and its container stays up."),
@@ -175,6 +175,8 @@ const LEGEND: [(Effect, &str); 17] = [
     (Effect::LostDisk, "The service starts again with the disk of its first start."),
     (Effect::NewAddress, "The service starts again with another IP address."),
     (Effect::OldDisk, "The service starts again with an older copy of its disk."),
+    (Effect::WrongClock, "The wall clock is wrong by hours or years."),
+    (Effect::SlowDns, "DNS lookups take seconds, or fail."),
 ];
 const HEAD: &str = r#"<!doctype html>
 <html lang="en">

@@ -59,7 +59,7 @@ pub struct MemoryLimit {
     pub with_swap: u64,
 }
 
-/// Gets each system call as a line, with the monotonic time of its turn.
+/// Gets each system call as a line, with the simulation's time at its turn.
 #[derive(Clone)]
 pub struct Tracer(pub Arc<OnCall>);
 

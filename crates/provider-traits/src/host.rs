@@ -12,7 +12,8 @@ pub struct Host {
     pub name: String,
     /// The address under which other machines reach this one, if it is known.
     pub address: Option<IpAddr>,
-    /// The time of a correct wall clock when [`now`](crate::TimeProvider::now) was zero. It is the same in each boot.
+    /// The time of a correct wall clock at the start of the simulation. It is the same in each boot. Without a simulator, it
+    /// is the time when [`now`](crate::TimeProvider::now) was zero.
     pub epoch: SystemTime,
     /// Whether a simulator injects random faults.
     pub has_chaos: bool,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use samestep_sim::FaultFamily;
 use samestep_sim::Test;
-use samestep_sim::command::{Date, DiskFailure, Restart};
+use samestep_sim::command::{Date, DiskFailure, Effect, Restart};
 use samestep_workloads::Checker;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -253,8 +253,8 @@ pub(crate) struct Faults {
     /// Services that never crash, restart or pause.
     pub(crate) spare: Vec<String>,
     pub(crate) with: Vec<DiskFailure>,
-    /// Whether `with` also has `new_address`.
-    pub(crate) has_new_addresses: bool,
+    /// The other faults of `with`.
+    pub(crate) requested: Vec<Effect>,
     pub(crate) without: Vec<FaultKind>,
     /// The limit in one run.
     pub(crate) power_cuts: Option<u32>,

@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use samestep_sim::command::{DiskFailure, HealthCheck, Policy, Restart, Role};
+use samestep_sim::command::{DiskFailure, Effect, HealthCheck, Policy, Restart, Role};
 
 use crate::file::{
     self, Condition, File, Preset, Ready, Refusal, Selection, Service, Settings, Source, Varied,
@@ -189,10 +189,10 @@ impl Plan {
             && (self.settings.faults.preset != Preset::None || self.has_requested_faults())
     }
 
-    /// Whether the file asks for a failure of a disk, or for an upgrade.
+    /// Whether the file asks for a fault with `with`, or for an upgrade.
     pub(crate) fn has_requested_faults(&self) -> bool {
         !self.settings.faults.with.is_empty()
-            || self.settings.faults.has_new_addresses
+            || !self.settings.faults.requested.is_empty()
             || self.containers.iter().any(|it| !it.upgrades.is_empty())
     }
 
@@ -248,7 +248,7 @@ impl Plan {
                 && it.service.address.is_none()
                 && !faults.spare.contains(&it.service.name)
         });
-        faults.has_new_addresses.then(|| movable.map(|it| it.name.clone()).collect())
+        faults.requested.contains(&Effect::NewAddress).then(|| movable.map(|it| it.name.clone()).collect())
     }
 
     /// The images of all versions, by their names.

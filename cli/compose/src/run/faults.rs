@@ -1,6 +1,6 @@
 //! Turns `x-samestep.faults` into the chaos of a test.
 
-use samestep_sim::command::Role;
+use samestep_sim::command::{Effect, Role};
 use samestep_sim::{Attrition, Chaos};
 
 use crate::file::{Faults, Preset};
@@ -16,8 +16,20 @@ pub(super) fn chaos(plan: &Plan) -> Chaos {
         Preset::Swarm => Chaos::swarm(),
         Preset::None => Chaos::none(),
     };
-    if faults.preset != Preset::None && !faults.spare.is_empty() {
-        chaos = chaos.attrition(Attrition::default().tag(Some((TAG.0.to_owned(), TAG.1.to_owned()))));
+    let unspared = Attrition::default().tag(Some((TAG.0.to_owned(), TAG.1.to_owned())));
+    let has_wrong_clock = faults.requested.contains(&Effect::WrongClock);
+    match faults.preset {
+        _ if faults.spare.is_empty() => {}
+        // The attrition then only selects the servers whose clock can be wrong.
+        Preset::None if has_wrong_clock => chaos = chaos.attrition(unspared.crash(0).graceful(0).pause(0)),
+        Preset::None => {}
+        Preset::Datacenter | Preset::Swarm => chaos = chaos.attrition(unspared),
+    }
+    if has_wrong_clock {
+        chaos = chaos.with_wrong_clock();
+    }
+    if faults.requested.contains(&Effect::SlowDns) {
+        chaos = chaos.with_slow_dns();
     }
     let left_out = faults.without.iter().flat_map(|kind| kind.families);
     left_out

@@ -85,7 +85,11 @@ impl Clock {
     }
 
     pub fn now(&self) -> Clocks {
-        Clocks { monotonic: self.node.monotonic + self.ahead, wall: self.node.wall + self.ahead + self.leaps }
+        Clocks {
+            monotonic: self.node.monotonic + self.ahead,
+            wall: self.node.wall + self.ahead + self.leaps,
+            wall_at_tick: self.node.wall_at_tick,
+        }
     }
 
     /// The CPU time of the process.

@@ -136,7 +136,7 @@ impl Kernel {
             ["stat"] => Entry::text(format!(
                 "{number} ({name}) {letter} {parent} {group} {session} 0 -1 0 0 0 0 0 {} 0 0 0 20 0 {threads} 0 {} {} {pages}{}\n",
                 ticks(self.node.clock.cpu_time()),
-                ticks(self.node.uptime_at_start()),
+                ticks(self.node.uptime_at_start() + process.started_at),
                 RESIDENT_KIB << 10,
                 " 0".repeat(28),
             )),
@@ -184,8 +184,8 @@ impl Kernel {
             1 => "0".to_owned(),
             count => format!("0-{}", count - 1),
         };
-        let id =
-            if path == UUID { uuid(&mut self.node.entropy) } else { uuid(&mut Rng::new(!self.node.seed)) };
+        let boot_id = self.node.conditions.boot_id.unwrap_or(!self.node.seed);
+        let id = if path == UUID { uuid(&mut self.node.entropy) } else { uuid(&mut Rng::new(boot_id)) };
         let cgroup = self.node.identity.memory_limit.map(cgroup_files);
         let mut settings = vec![
             ("/proc/sys/kernel/hostname", self.node.name.as_str()),

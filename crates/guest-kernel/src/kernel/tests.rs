@@ -8,7 +8,7 @@ fn kernel(seed: u64) -> Kernel {
 }
 
 fn at(seconds: u64) -> Answer {
-    let clocks = Clocks { monotonic: Duration::from_secs(seconds), wall: Duration::ZERO };
+    let clocks = Clocks { monotonic: Duration::from_secs(seconds), ..Clocks::default() };
     Answer {
         clocks,
         events: Vec::new(),

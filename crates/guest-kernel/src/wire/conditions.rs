@@ -18,4 +18,8 @@ pub struct Conditions {
     pub leap_count: u64,
     /// The length of each leap.
     pub leap: Duration,
+    /// The uptime of the machine at the monotonic time 0, if the node knows it.
+    pub uptime_at_zero: Option<Duration>,
+    /// Identifies the boot of the machine, if the node knows it.
+    pub boot_id: Option<u64>,
 }

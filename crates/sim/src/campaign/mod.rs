@@ -35,6 +35,7 @@ use crate::campaign::search::tally::Tally;
 use crate::campaign::search::work::WorkSummary;
 use crate::campaign::shrink::Shrunk;
 use crate::campaign::verdict::KnownCause;
+use crate::disk::fault_budget::Refused;
 use crate::failure::Failure;
 use crate::failure::note::Note;
 use crate::failure::rank::Rank;
@@ -158,6 +159,7 @@ pub(crate) struct CampaignReport {
     pub(crate) raw_profiles: Vec<(PathBuf, Vec<u8>)>,
     /// Number of faults that acted, by family.
     pub(crate) acted: BTreeMap<FaultFamily, u64>,
+    pub(crate) refused: Refused,
     /// Number of runs in which each family was on.
     pub(crate) on: BTreeMap<FaultFamily, u64>,
     pub(crate) saved_results: Vec<SavedResult>,

@@ -14,7 +14,11 @@ use crate::kernel::NodeId;
 ///
 /// Corruption here is any change or loss of durable bytes, or of bytes that were being written during a crash. Examples
 /// are flipped bits, noise, unreadable sectors, misdirected writes and wiped disks. A fault is left out if it would
-/// leave too few intact copies. Without a budget, no fault is left out.
+/// leave too few intact copies, and a wipe then becomes a crash. A copy is intact again when the corrupt bytes are
+/// overwritten, or when its server calls [`SimContext::mark_repaired`](crate::SimContext::mark_repaired).
+///
+/// By default, a [`Test`](crate::Test) keeps a majority intact in each kind of three or more servers. That default does not
+/// refuse the wipes of a plan of faults. [`SimWorld::set_fault_budget`](crate::SimWorld::set_fault_budget) replaces it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FaultBudget {
     sets: Vec<ReplicaSet>,
@@ -78,6 +82,14 @@ pub(super) struct CorruptionMap {
     /// For each extent, the corrupt ranges of each node.
     ranges: BTreeMap<Extent, BTreeSet<(NodeId, PathBuf, u64, u64)>>,
     wiped: BTreeSet<NodeId>,
+    refused: Refused,
+}
+
+/// The numbers of faults that a budget has refused.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Refused {
+    pub(crate) wipes: usize,
+    pub(crate) corruptions: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,8 +100,26 @@ enum Extent {
 }
 
 impl CorruptionMap {
-    pub(super) fn new(budget: FaultBudget) -> Self {
-        Self { budget, ..Self::default() }
+    pub(super) fn new(budget: FaultBudget, refused: Refused) -> Self {
+        Self { budget, refused, ..Self::default() }
+    }
+
+    pub(super) const fn refused(&self) -> Refused {
+        self.refused
+    }
+
+    /// Like [`Self::allows`], and counts a refusal.
+    pub(super) fn admit(&mut self, node: NodeId, path: &Path, range: &Range<u64>) -> bool {
+        let is_allowed = self.allows(node, path, range);
+        self.refused.corruptions += usize::from(!is_allowed);
+        is_allowed
+    }
+
+    /// Like [`Self::allows_wipe`], and counts a refusal.
+    pub(super) fn admit_wipe(&mut self, node: NodeId) -> bool {
+        let is_allowed = self.allows_wipe(node);
+        self.refused.wipes += usize::from(!is_allowed);
+        is_allowed
     }
 
     /// Whether the budget limits anything.
@@ -98,13 +128,13 @@ impl CorruptionMap {
     }
 
     /// Whether `node` may lose the bytes `range` of the file at `path`.
-    pub(super) fn allows(&self, node: NodeId, path: &Path, range: &Range<u64>) -> bool {
+    fn allows(&self, node: NodeId, path: &Path, range: &Range<u64>) -> bool {
         let extents = self.extents(path, range);
         self.sets_of(node).all(|set| extents.iter().all(|extent| self.allows_in(set, node, extent)))
     }
 
     /// Whether `node` may lose its whole disk.
-    pub(super) fn allows_wipe(&self, node: NodeId) -> bool {
+    fn allows_wipe(&self, node: NodeId) -> bool {
         // The wipe must be allowed for each extent that has corruption, and for those that have none.
         let is_allowed = |set, extent| self.allows_in(set, node, extent);
         self.sets_of(node).all(|set| {
@@ -122,10 +152,15 @@ impl CorruptionMap {
         }
     }
 
-    /// Records that `node` lost its whole disk. The node counts as corrupt from then on, because a full recovery cannot
-    /// be detected.
+    /// Records that `node` lost its whole disk. The node counts as corrupt until it is [restored](Self::restored).
     pub(super) fn wiped(&mut self, node: NodeId) {
         self.wiped.insert(node);
+        self.forget(|(owner, ..)| *owner == node);
+    }
+
+    /// Records that `node` has an intact copy again.
+    pub(super) fn restored(&mut self, node: NodeId) {
+        self.wiped.remove(&node);
         self.forget(|(owner, ..)| *owner == node);
     }
 
@@ -191,7 +226,7 @@ impl CorruptionMap {
 mod tests {
     use std::path::Path;
 
-    use super::{CorruptionMap, DamageExtent, FaultBudget};
+    use super::{CorruptionMap, DamageExtent, FaultBudget, Refused};
     use crate::kernel::NodeId;
 
     fn nodes() -> [NodeId; 3] {
@@ -201,7 +236,10 @@ mod tests {
     #[test]
     fn two_of_three_copies_stay_clean() {
         let [a, b, c] = nodes();
-        let mut corruption = CorruptionMap::new(FaultBudget::new(DamageExtent::Disk).replicas(&nodes(), 2));
+        let mut corruption = CorruptionMap::new(
+            FaultBudget::new(DamageExtent::Disk).replicas(&nodes(), 2),
+            Refused::default(),
+        );
         let (log, other) = (Path::new("log"), Path::new("other"));
         assert!(nodes().iter().all(|node| corruption.allows(*node, log, &(0..512))));
         corruption.mark_corrupt(b, log, &(0..512));
@@ -219,7 +257,10 @@ mod tests {
     #[test]
     fn corruption_moves_with_a_renamed_file() {
         let [a, b, _] = nodes();
-        let mut corruption = CorruptionMap::new(FaultBudget::new(DamageExtent::Disk).replicas(&nodes(), 2));
+        let mut corruption = CorruptionMap::new(
+            FaultBudget::new(DamageExtent::Disk).replicas(&nodes(), 2),
+            Refused::default(),
+        );
         let (new, log) = (Path::new("new"), Path::new("log"));
         corruption.mark_corrupt(a, new, &(0..512));
         corruption.renamed(a, new, log);
@@ -235,7 +276,8 @@ mod tests {
     fn blocks_are_counted_separately() {
         let [a, b, _] = nodes();
         let extent = DamageExtent::Block { bytes: 4096 };
-        let mut corruption = CorruptionMap::new(FaultBudget::new(extent).replicas(&nodes(), 2));
+        let mut corruption =
+            CorruptionMap::new(FaultBudget::new(extent).replicas(&nodes(), 2), Refused::default());
         corruption.mark_corrupt(a, Path::new("log"), &(512..1024));
         assert!(!corruption.allows(b, Path::new("log"), &(0..512)), "the same block");
         assert!(corruption.allows(b, Path::new("log"), &(4096..4608)), "the next block");
@@ -247,8 +289,10 @@ mod tests {
     #[test]
     fn a_zone_fails_as_one() {
         let zones: Vec<_> = (0..6).map(|node| (NodeId(node), node / 2)).collect();
-        let mut corruption =
-            CorruptionMap::new(FaultBudget::new(DamageExtent::File).replicas_in_zones(&zones, 2));
+        let mut corruption = CorruptionMap::new(
+            FaultBudget::new(DamageExtent::File).replicas_in_zones(&zones, 2),
+            Refused::default(),
+        );
         let log = Path::new("log");
         corruption.mark_corrupt(NodeId(2), log, &(0..1));
         assert!(corruption.allows(NodeId(3), log, &(0..1)), "its zone is corrupt anyway");

@@ -265,6 +265,13 @@ impl Disk {
             _ if pick(3) == 0 => records.len(),
             count => records.len() - 1 - usize::try_from(pick(count)).expect("at most all records"),
         });
+        // The journal loses only a suffix, so a record that must survive also keeps those before it.
+        let must_survive = |record: &Record| match record.change {
+            Change::File(..) => !kernel.allows(FaultFamily::TornWrite),
+            Change::Entries | Change::Permissions(..) => !kernel.allows(FaultFamily::LostName),
+            Change::Durable => false,
+        };
+        let kept_count = kept_count.max(records.iter().rposition(must_survive).map_or(0, |index| index + 1));
         undo_times(&mut self.tree, &times, kept_count + 1);
         let mut changed: BTreeMap<InodeId, RangeSet> = BTreeMap::new();
         for record in records.split_off(kept_count).into_iter().rev() {

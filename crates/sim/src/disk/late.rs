@@ -67,7 +67,7 @@ impl Late {
     /// Ends the operations of a node that has gone down. Only after a kill, its direct writes may continue.
     pub(super) fn node_down<E>(&mut self, kernel: &mut Kernel<E>, site: u32, has_power: bool) {
         let Self { mut writes, interrupted, .. } = std::mem::take(self);
-        if has_power {
+        if has_power && kernel.allows(FaultFamily::DiskStall) {
             writes.extend(
                 interrupted.into_iter().filter(|_| kernel.choices.pick(ChoiceFamily::Disk, site, 2) == 1),
             );

@@ -40,18 +40,18 @@ use std::task::{Poll, Waker};
 use samestep_provider_traits::simulator::User;
 use samestep_provider_traits::{Access, Alignment, OpenOptions};
 
+use crate::clock::Clocks;
 use crate::kernel::Down;
 use crate::kernel::changes::FileClass;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::fault_log::effects::Effect;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
-use crate::wall_clock::Clocks;
 
 use contents::{BufferPool, Covered, Flushed};
 use crash::losses::CallLog;
 use device::{Device, Load};
-use fault_budget::CorruptionMap;
+use fault_budget::{CorruptionMap, Refused};
 use faults::Faults;
 use faults::failure::Failure;
 use journal::Journal;
@@ -81,6 +81,7 @@ pub(crate) struct Disks {
     nodes: Vec<Disk>,
     operations: Operations,
     corruption: CorruptionMap,
+    has_default_budget: bool,
     /// The model of the disks that are added.
     pub(crate) model: DiskModel,
     /// Whether their new files take the inode numbers of removed ones.
@@ -195,7 +196,24 @@ impl Disks {
 
     /// Limits the corruption from now on.
     pub(crate) fn set_budget(&mut self, budget: FaultBudget) {
-        self.corruption = CorruptionMap::new(budget);
+        self.corruption = CorruptionMap::new(budget, self.corruption.refused());
+        self.has_default_budget = false;
+    }
+
+    /// Like [`Self::set_budget`], for a budget that limits only random faults.
+    pub(crate) fn set_default_budget(&mut self, budget: FaultBudget) {
+        self.set_budget(budget);
+        self.has_default_budget = true;
+    }
+
+    /// Returns the share of `node` to the budget.
+    pub(crate) fn mark_repaired(&mut self, node: NodeId) {
+        self.corruption.restored(node);
+    }
+
+    /// The faults that the budget has refused so far.
+    pub(crate) const fn refused(&self) -> Refused {
+        self.corruption.refused()
     }
 
     /// Adds the disk of a new node, which is up. Nodes must be added in the order of their ids.
@@ -260,10 +278,16 @@ impl Disks {
     }
 
     /// Closes the node's files and releases its locks when it goes down. A graceful shutdown first completes the
-    /// operations in flight. A crash can lose unsynced data.
-    pub(crate) fn node_down<E>(&mut self, kernel: &mut Kernel<E>, clocks: &Clocks, node: NodeId, down: Down) {
+    /// operations in flight. A crash can lose unsynced data. Returns whether the machine has lost power.
+    pub(crate) fn node_down<E>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        clocks: &Clocks,
+        node: NodeId,
+        down: Down,
+    ) -> bool {
         let disk = &mut self.nodes[node.0 as usize];
-        disk.tree.now = clocks.peek(kernel, node);
+        disk.tree.now = clocks.file_time(kernel, node);
         disk.is_up = false;
         for mut operation in self.operations.take_all_of(node) {
             if let State::InFlight { due } = operation.state {
@@ -285,6 +309,7 @@ impl Disks {
             Down::Graceful => {
                 disk.end_operations(kernel, true);
                 disk.close_all(kernel, &mut self.corruption);
+                false
             }
             Down::Crash => {
                 let drawn = disk.next_crash.take().unwrap_or_else(|| disk.crash_kind(kernel));
@@ -299,12 +324,14 @@ impl Disks {
                 self.nodes[node.0 as usize].end_operations(kernel, !is_power_cut);
                 self.nodes[node.0 as usize].crash(kernel, &mut self.corruption, kind);
                 self.crash_volumes(kernel, clocks, node, kind);
+                is_power_cut
             }
             Down::CrashAndWipe => {
                 disk.end_operations(kernel, false);
                 disk.wipe();
                 disk.call_log.reset(kernel.now, "the disk is wiped");
                 self.corruption.wiped(node);
+                true
             }
         }
     }
@@ -358,9 +385,14 @@ impl Disks {
         self.nodes.iter().any(|disk| disk.has_torn_page)
     }
 
-    /// Whether the budget allows the node to lose its disk.
-    pub(crate) fn allows_wipe(&self, node: NodeId) -> bool {
-        self.corruption.allows_wipe(node)
+    /// Whether the budget allows the node to lose its disk. Counts a refusal.
+    pub(crate) fn admit_wipe(&mut self, node: NodeId) -> bool {
+        self.corruption.admit_wipe(node)
+    }
+
+    /// Like [`Self::admit_wipe`], for a wipe that the test asks for by name.
+    pub(crate) fn admit_planned_wipe(&mut self, node: NodeId) -> bool {
+        self.has_default_budget || self.admit_wipe(node)
     }
 
     /// Starts an operation for boot number `boot` of `node`. `bytes` is the data of a write.
@@ -438,7 +470,7 @@ impl Disks {
         let Some(mut operation) = self.operations.take(due.0) else { return };
         let caller = self.take_caller(kernel, due.0, &operation);
         let disk = &mut self.nodes[operation.node.0 as usize];
-        disk.tree.now = clocks.peek(kernel, operation.node);
+        disk.tree.now = clocks.file_time(kernel, operation.node);
         let before = (kernel.node.replace(operation.node), kernel.task);
         kernel.task = operation.task;
         let outcome = disk.perform(kernel, &mut self.corruption, &mut operation);

@@ -295,8 +295,13 @@ impl Disk {
         if handle.is_direct { self.sector_bytes } else { 1 }
     }
 
-    pub(super) fn may_corrupt(&self, corruption: &CorruptionMap, inode: InodeId, range: &Range<u64>) -> bool {
-        !corruption.is_limited() || corruption.allows(self.node, &self.tree.path_of(inode), range)
+    pub(super) fn may_corrupt(
+        &self,
+        corruption: &mut CorruptionMap,
+        inode: InodeId,
+        range: &Range<u64>,
+    ) -> bool {
+        !corruption.is_limited() || corruption.admit(self.node, &self.tree.path_of(inode), range)
     }
 
     pub(super) fn mark_corrupt(&self, corruption: &mut CorruptionMap, inode: InodeId, range: &Range<u64>) {

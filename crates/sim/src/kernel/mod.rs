@@ -60,6 +60,8 @@ pub(crate) struct Kernel<E> {
     pub(crate) progress: Progress,
     pub(crate) refusals: refusals::Refusals,
     pub(crate) spared: Spared,
+    /// The families that [`Chaos::without`](crate::Chaos::without) names.
+    pub(crate) disabled: Vec<FaultFamily>,
     /// Tasks of simulated worlds to wake.
     pub(crate) woken: Vec<TaskRef>,
     /// Other wakers to call, then wakers to drop. Both run user code, so nothing may be borrowed meanwhile.
@@ -109,6 +111,7 @@ impl<E> Kernel<E> {
             progress: Progress::default(),
             refusals: refusals::Refusals::default(),
             spared: Spared::default(),
+            disabled: Vec::new(),
             woken: Vec::new(),
             to_wake: Vec::new(),
             to_drop: Vec::new(),
@@ -182,6 +185,11 @@ impl<E> Kernel<E> {
     fn keep(&mut self, node: Option<NodeId>, what: Traced) {
         self.incident_of_event(node, &what);
         self.trace.keep(self.now, node, self.task, what);
+    }
+
+    /// Whether the test allows `family`. A fault that has no rate of its own, such as a consequence of a crash, must ask.
+    pub(crate) fn allows(&self, family: FaultFamily) -> bool {
+        !self.disabled.contains(&family)
     }
 
     /// Records and counts a fault that took effect on `node`.

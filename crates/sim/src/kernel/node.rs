@@ -22,7 +22,7 @@ pub enum Down {
     /// The node's tasks are dropped without a chance to notify peers. Connections are closed by the operating system,
     /// or left half open as after a power cut. Data that was not synced can be lost.
     Crash,
-    /// Like [`Down::Crash`], and the node's disk is empty afterwards. If a [`FaultBudget`](crate::FaultBudget) does not
-    /// allow this, the disk keeps its data.
+    /// Like [`Down::Crash`], and the node's disk is empty afterwards. If the test has set a
+    /// [`FaultBudget`](crate::FaultBudget) that does not allow this, the disk keeps its data.
     CrashAndWipe,
 }

@@ -28,6 +28,7 @@ pub use config::{
     NetworkLimits, PartitionStrategy,
 };
 pub(crate) use delayed_calls::CallId;
+pub(crate) use interfaces::lookup::DnsOutage;
 pub use message_rules::{Message, MessageAction};
 pub(crate) use nodes::Leaving;
 pub use partition::{Partition, PartitionId};
@@ -106,6 +107,7 @@ pub(crate) struct Network {
     have_faults_ended: bool,
     /// Whether programs get the timers of Linux, and lookups the answers of Docker.
     pub(crate) has_containers: bool,
+    pub(crate) dns_outage: Option<DnsOutage>,
 }
 
 impl Network {
@@ -133,6 +135,7 @@ impl Network {
             slowed_links: Vec::new(),
             have_faults_ended: false,
             has_containers: false,
+            dns_outage: None,
         }
     }
 

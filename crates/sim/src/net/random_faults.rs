@@ -83,6 +83,7 @@ impl Network {
         self.heal_all(kernel);
         self.end_send_stalls(kernel);
         self.send_faults = None;
+        self.dns_outage = None;
         self.have_faults_ended = true;
         for end in self.connections.ends() {
             self.reset_if_severed(kernel, end);

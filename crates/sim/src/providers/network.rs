@@ -102,6 +102,11 @@ impl NetworkProvider for SimNetworkProvider {
         async move {
             boot_id.world.spend_budget().await;
             Delay::new(boot_id).await;
+            let begun =
+                with_network(boot_id, |network, kernel, node| network.begin_lookup(kernel, node, &host))?;
+            if let Some(delay) = begun {
+                crate::world::SleepFuture::after(boot_id, delay).await;
+            }
             let found = with_network(boot_id, |network, kernel, node| network.lookup(kernel, node, &host))?;
             let found = found.inspect_err(|error| note_error(boot_id, error.to_string()));
             let ips = found.map_err(|error| io::Error::new(error.kind(), error))?;

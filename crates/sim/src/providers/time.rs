@@ -9,8 +9,12 @@ use crate::world::{SimWorld, SleepFuture, WeakSimWorld, enter};
 
 /// Clocks and timers of a node, from one boot until the node goes down. Then sleeps never end.
 ///
-/// The monotonic clock shows the time since the world began. The wall clock belongs to the node and may be wrong, see
-/// [`ClockConfiguration`](crate::ClockConfiguration), but never shows a time before 1970.
+/// If a test has [chaos](crate::Test::chaos) or a plan of faults, the monotonic clock of a server restarts at 0 in each later
+/// boot. In half of the runs of [`Chaos::swarm`](crate::Chaos::swarm), it also starts at up to 10 s, and drifts by up to
+/// 250 ppm. Sleeps follow that clock. The monotonic clocks of clients show the [simulation's time](Self::simulation_time).
+///
+/// The wall clock belongs to the node and may be wrong, see [`ClockConfiguration`](crate::ClockConfiguration), but never
+/// shows a time before 1970.
 #[derive(Clone, Copy, Debug)]
 pub struct SimTimeProvider {
     boot_id: BootId,
@@ -26,15 +30,22 @@ impl SimTimeProvider {
         Self { boot_id }
     }
 
+    /// The time since the world began, which is the same on all nodes and in all boots. Use it in the checks and the
+    /// histories of a test. No real machine has such a clock, so the code under test must not use it.
+    pub fn simulation_time(&self) -> Duration {
+        enter(self.boot_id.world, |core| core.kernel.now).since_start()
+    }
+
     /// Reads a clock that runs ahead of [`now`](TimeProvider::now) by a varying amount of at most
     /// [`clock_drift_max`](crate::ChaosConfiguration#structfield.clock_drift_max), and never goes back. It models the
     /// clock `timer` of FoundationDB, which leases and heartbeats use. Without drift, it equals `now`.
     pub fn timer(&self) -> Duration {
         let boot_id = self.boot_id;
-        enter(boot_id.world, |core| {
+        let lead = enter(boot_id.world, |core| {
             let drift = core.time_chaos.drift_nanos_max;
-            Duration::from_nanos(core.clocks.timer(&mut core.kernel, boot_id.node, drift))
-        })
+            core.clocks.timer(&mut core.kernel, boot_id.node, drift) - core.kernel.now.as_nanos()
+        });
+        self.now() + Duration::from_nanos(lead)
     }
 }
 
@@ -53,7 +64,8 @@ impl SimWorld {
 
 impl TimeProvider for SimTimeProvider {
     fn now(&self) -> Duration {
-        enter(self.boot_id.world, |core| core.kernel.now).since_start()
+        let Some(node) = self.boot_id.node else { return self.simulation_time() };
+        enter(self.boot_id.world, |core| core.clocks.monotonic(node).read(&mut core.kernel))
     }
 
     fn wall_clock(&self) -> SystemTime {

@@ -20,6 +20,7 @@ pub(crate) enum Need {
     Random,
     ExactTimers,
     Tick,
+    FileTimes,
 }
 
 impl Need {
@@ -32,6 +33,7 @@ impl Need {
             Self::Random => "random numbers, such as a hash seed",
             Self::ExactTimers => "timers that end on time, and not a millisecond or two late",
             Self::Tick => "the end of a second, a minute or a day between two reads of the clock",
+            Self::FileTimes => "the granularity of file timestamps",
         }
     }
 }
@@ -68,7 +70,7 @@ pub(crate) fn given(choices: &mut Choices) -> Conditions {
     let [seconds, tick_read, leap_count, leap] =
         OF_TICKS.map(|site| choices.given_if_present(ChoiceFamily::Setup, site));
     let [time_of_day, leap] = [seconds % DAY_SECONDS, leap.min(2 * DAY_SECONDS)].map(Duration::from_secs);
-    Conditions { fraction, lateness, salt, time_of_day, tick_read, leap_count, leap }
+    Conditions { fraction, lateness, salt, time_of_day, tick_read, leap_count, leap, ..Conditions::default() }
 }
 
 /// Whether a second ends before a certain read of the clock.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::assertions::buggify_listing;
+use crate::clock::jiffy::Jiffy;
 use crate::kernel::NodeId;
 use crate::providers::node_of_decision;
 use crate::random::choice::{ChoiceFamily, FIRST_SDK_SITE, Tape};
@@ -27,6 +28,11 @@ pub(super) fn decisions(outcome: &Outcome) -> Vec<String> {
             sentences.push(freedom.text().to_owned());
         }
     }
+    sentences.extend(Jiffy::length_on(tape).map(|length| {
+        format!(
+            "file timestamps advance only every {length:?}, as on Linux, so two changes can get the same one"
+        )
+    }));
     let mut schedules = BTreeMap::<Option<NodeId>, usize>::new();
     for key in tape.keys().filter(|key| key.family == ChoiceFamily::Schedule) {
         *schedules.entry(node_of_decision(key.place)).or_default() += 1;

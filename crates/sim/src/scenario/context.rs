@@ -17,7 +17,7 @@ use crate::providers::{
     SimNetworkProvider, SimProviders, SimRandomProvider, SimStorageProvider, SimTaskProvider, SimTcpListener,
     SimTcpStream, SimTimeProvider,
 };
-use crate::world::{registry, try_enter};
+use crate::world::{enter, registry, try_enter};
 
 /// Gives a member (a server or a client) access to its simulated world, its own name and address, and the other
 /// members. A member receives a new context at each boot. Clones are handles to the same boot.
@@ -303,6 +303,18 @@ impl SimContext {
     /// How this member last went down. `None` if it has never been down.
     pub fn last_down(&self) -> Option<Down> {
         self.inner.last_down
+    }
+
+    /// Reports that this server has a whole and durable copy of its data again, after a wipe or a corruption. The
+    /// [fault budget](crate::FaultBudget) can then hit another server. Without this call, a wiped server counts as lost for
+    /// the rest of the run. If you call it too early, a correct system can lose data.
+    pub fn mark_repaired(&self) {
+        let boot_id = self.inner.providers.boot_id;
+        enter(boot_id.world, |core| {
+            if core.is_there(boot_id) {
+                core.disks.mark_repaired(self.node());
+            }
+        });
     }
 
     /// Records a named value as an event of the run. Timelines show it, and invariants can read it.

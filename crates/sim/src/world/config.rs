@@ -2,16 +2,17 @@
 
 use samestep_provider_traits::simulator::{CallBudget, DueSleeps};
 
+use crate::clock::monotonic::MonotonicFaults;
+use crate::clock::{ClockConfiguration, Clocks};
 use crate::disk::{Disks, StorageConfiguration};
 use crate::failure::diagnostics::Diagnostics;
 use crate::kernel::Kernel;
 use crate::kernel::coverage::Coverage;
-use crate::kernel::fault_log::FaultLog;
+use crate::kernel::fault_log::{FaultFamily, FaultLog};
 use crate::kernel::trace::{Keep, Trace};
 use crate::net::{Network, NetworkConfiguration, NetworkFaults, NetworkLimits};
 use crate::random::choice::{ChoiceFamily, Choices, Tape};
 use crate::random::stream::Stream;
-use crate::wall_clock::{ClockConfiguration, Clocks};
 use crate::world::WorldState;
 use crate::world::nodes::Nodes;
 use crate::world::nodes::programs::Programs;
@@ -38,7 +39,9 @@ pub struct WorldConfig {
     pub(crate) network_faults: NetworkFaults,
     pub(crate) network_limits: NetworkLimits,
     pub(crate) clocks: ClockConfiguration,
+    pub(crate) monotonic: MonotonicFaults,
     pub(crate) storage: StorageConfiguration,
+    pub(crate) disabled: Vec<FaultFamily>,
 }
 
 impl WorldConfig {
@@ -59,7 +62,9 @@ impl WorldConfig {
             network_faults: NetworkFaults::default(),
             network_limits: NetworkLimits::default(),
             clocks: ClockConfiguration::default(),
+            monotonic: MonotonicFaults::default(),
             storage: StorageConfiguration::default(),
+            disabled: Vec::new(),
         }
     }
 
@@ -134,6 +139,7 @@ impl WorldConfig {
         let random = Stream::from_seed(self.seed).fork("test");
         let schedule = Schedule::new(self.schedule, &mut choices);
         let mut kernel = Kernel::new(choices, trace, faults);
+        kernel.disabled = self.disabled;
         let mut network = Network::new(&self.network, &self.network_faults, &self.network_limits);
         network.start_faults(&mut kernel);
         WorldState {
@@ -143,7 +149,7 @@ impl WorldConfig {
             nodes: Nodes::default(),
             tasks: Tasks::default(),
             time_chaos: self.time_chaos,
-            clocks: Clocks::new(self.clocks),
+            clocks: Clocks::new(self.clocks, self.monotonic),
             disks: Disks::new(self.storage),
             panics: Vec::new(),
             failures: Vec::new(),
@@ -182,11 +188,12 @@ impl WorldState {
             Choices::of(config.seed, config.tape, config.keeps_tape).with_defaulted(config.defaulted),
         );
         kernel.coverage = Coverage::default();
+        kernel.disabled = config.disabled;
         self.seed = config.seed;
         self.nodes.reseed(config.seed);
         self.time_chaos = config.time_chaos;
         self.network.reconfigure(kernel, &config.network, &config.network_faults, &config.network_limits);
-        self.clocks.reconfigure(kernel, config.clocks);
+        self.clocks.reconfigure(kernel, config.clocks, config.monotonic);
         for (node, _) in self.nodes.iter() {
             self.disks.configure(kernel, node, &config.storage);
         }

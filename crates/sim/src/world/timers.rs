@@ -31,7 +31,7 @@ pub struct SleepFuture {
 enum Until {
     /// This long after the first poll.
     After(Duration),
-    /// At this time since the world began.
+    /// When the monotonic clock of the node shows this time.
     At(Duration),
 }
 
@@ -49,13 +49,16 @@ impl SleepFuture {
     fn start(&mut self, waker: Waker) -> (Poll<()>, Option<Waker>) {
         let (boot_id, until) = (self.boot_id, self.until);
         let (poll, timer, rest) = enter(boot_id.world, |core| {
-            let deadline = match until {
-                Until::After(duration) => core.kernel.now.after(duration),
-                Until::At(deadline) => SimTime::ZERO.after(deadline),
-            };
             if !core.is_there(boot_id) {
                 return (Poll::Pending, None, Some(waker));
             }
+            let kernel = &mut core.kernel;
+            let deadline = match (until, boot_id.node.map(|node| core.clocks.monotonic(node))) {
+                (Until::After(duration), Some(clock)) => clock.end_of_sleep(kernel, duration),
+                (Until::At(deadline), Some(clock)) => clock.time_of(kernel, deadline),
+                (Until::After(duration), None) => kernel.now.after(duration),
+                (Until::At(deadline), None) => SimTime::ZERO.after(deadline),
+            };
             if deadline == SimTime::MAX {
                 // There is no event, so a world in which only such sleeps are left is idle.
                 core.kernel.wait(Wait::Timer { until: deadline });

@@ -3,8 +3,10 @@
 mod applications;
 mod assertions;
 mod availability;
+mod budget;
 mod builder;
 mod check;
+mod clocks;
 mod contracts;
 mod diagnostics;
 mod disk_bytes;
@@ -25,6 +27,7 @@ mod plans;
 mod readme;
 mod released;
 mod reports;
+mod requested;
 mod saved_runs;
 mod secrets;
 mod seed;
@@ -38,6 +41,7 @@ mod storage_contract;
 mod supervision;
 mod timeline;
 mod unseen_failures;
+mod without;
 mod world;
 
 /// The handle through which samestep-guest talks to the simulator.

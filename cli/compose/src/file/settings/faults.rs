@@ -24,21 +24,20 @@ pub(super) fn read(context: &Context, root: &Node, node: &Node) -> Result<Faults
         let kind = context.recover(item.choice(&KINDS.map(|kind| (kind.name, kind))))?;
         without.extend(kind.filter(|kind| !without.contains(kind)));
     }
-    let mut choices = DiskFailure::ALL.map(|failure| (failure.name(), Some(failure))).to_vec();
-    choices.push((Effect::NewAddress.name(), None));
+    let names =
+        DiskFailure::ALL.map(DiskFailure::name).into_iter().chain(Effect::ON_REQUEST.map(Effect::name));
+    let choices: Vec<_> = names.map(|name| (name, name)).collect();
     let mut with = Vec::new();
     for item in node.list_of("with")? {
         with.extend(context.recover(item.choice(&choices))?);
     }
-    with.sort_unstable();
-    with.dedup();
     Ok(Faults {
         preset: context
             .or_default(node.optional("preset", |node| node.choice(&PRESETS)))?
             .unwrap_or_default(),
         spare,
-        has_new_addresses: with.contains(&None),
-        with: with.into_iter().flatten().collect(),
+        requested: Effect::ON_REQUEST.into_iter().filter(|it| with.contains(&it.name())).collect(),
+        with: DiskFailure::ALL.into_iter().filter(|it| with.contains(&it.name())).collect(),
         without,
         power_cuts: context.or_default(node.optional("power_cuts", |node| node.count(u32::MAX)))?,
         survives: context.or_default(node.optional("survives", |node| node.count(u32::MAX)))?.unwrap_or(0)
@@ -73,7 +72,12 @@ const KINDS: [FaultKind; 8] = [
     },
     FaultKind {
         name: "clock",
-        families: &[FaultFamily::ClockDrift, FaultFamily::ClockStep, FaultFamily::BuggifiedDelay],
+        families: &[
+            FaultFamily::ClockDrift,
+            FaultFamily::ClockStep,
+            FaultFamily::ClockReset,
+            FaultFamily::BuggifiedDelay,
+        ],
     },
     FaultKind {
         name: "disk",

@@ -157,7 +157,7 @@ fn all_settings_are_read() {
         known: vec!["is lost".into()],
         faults: Faults {
             with: Vec::new(),
-            has_new_addresses: false,
+            requested: Vec::new(),
             preset: Preset::None,
             spare: vec!["a".into()],
             without: vec![pause],

@@ -127,6 +127,7 @@ impl Kernel {
         let child = Process {
             id: thread.number(),
             parent: parent.id,
+            started_at: self.clocks().monotonic,
             memory: if is_vfork { parent.memory.clone() } else { parent.memory.as_ref().map(Memory::copy) },
             mappings: if is_vfork { <_>::default() } else { parent.mappings.clone() },
             lender: is_vfork.then_some(creator),

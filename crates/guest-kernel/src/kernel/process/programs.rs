@@ -29,7 +29,13 @@ impl Kernel {
         let thread = self.add_thread(None);
         let id = thread.number();
         self.thread(thread).process = id;
-        let mut process = Process { id, group: id, session: id, ..Process::new(start) };
+        let mut process = Process {
+            id,
+            group: id,
+            session: id,
+            started_at: self.clocks().monotonic,
+            ..Process::new(start)
+        };
         process.open_standard_streams(&mut self.node.files);
         self.others.insert(id, process);
         self.programs.insert(start.program, Program::new(id, start.is_command));

@@ -72,9 +72,19 @@ impl Setup {
             ));
         }
         let has_users = (wants_users(settings) || has_container) && inodes.is_some();
-        let simulator::Conditions { fraction, lateness, salt, time_of_day, tick_read, leap_count, leap } =
-            simulator::current().map_or_default(|it| it.conditions());
-        let conditions = Conditions { fraction, lateness, salt, tick_read, leap_count, leap };
+        let simulator::Conditions {
+            fraction,
+            lateness,
+            salt,
+            time_of_day,
+            tick_read,
+            leap_count,
+            leap,
+            uptime_at_zero,
+            boot_id,
+        } = simulator::current().map_or_default(|it| it.conditions());
+        let conditions =
+            Conditions { fraction, lateness, salt, tick_read, leap_count, leap, uptime_at_zero, boot_id };
         let date = Date {
             node: host.epoch,
             program: settings.start_date.unwrap_or(host.epoch) + time_of_day + fraction,

@@ -126,7 +126,8 @@ impl Node {
     pub(crate) fn clocks(&self) -> Clocks {
         let time = self.world.providers.time();
         let wall = self.world.date.to_program(time.wall_clock());
-        Clocks { monotonic: time.now(), wall }
+        let coarse = simulator::current().and_then(|simulator| simulator.coarse_time());
+        Clocks { monotonic: time.now(), wall, wall_at_tick: coarse.map(|it| self.world.date.to_program(it)) }
     }
 
     /// Writes the changed pages of mapped files.

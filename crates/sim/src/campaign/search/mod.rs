@@ -459,6 +459,8 @@ impl Campaign<'_> {
             self.take_known(&report.diagnostics.known);
         }
         self.report.runs_ended_early += usize::from(report.diagnostics.has_ended_early);
+        self.report.refused.wipes += report.diagnostics.refused.wipes;
+        self.report.refused.corruptions += report.diagnostics.refused.corruptions;
         self.take_warnings(report.diagnostics.warnings, replay);
         for (site, is_excused) in report.diagnostics.plan_sleeps {
             *self.plan_sleeps.entry(site).or_default() |= is_excused;

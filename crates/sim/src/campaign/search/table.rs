@@ -41,6 +41,18 @@ pub(super) const ROWS: &[Row] = &[
         ..ROW
     },
     Row {
+        strategy: Some(Strategy::Lasting),
+        applies: |facts| facts.seen.has_calls && facts.parts.troubles.contains(&Condition::SLOW_DNS.trouble),
+        aimed: [6, 2],
+        seeds: [6, 2],
+        next: |_, facts, draft| {
+            draft.target = facts.parts.servers().next()?;
+            draft.variant = Condition::SLOW_DNS.variant();
+            Some(())
+        },
+        ..ROW
+    },
+    Row {
         strategy: Some(Strategy::DiskFailure),
         aimed: [24, 24],
         lengths: &[Middle, Brief, Brief, Full],

@@ -8,7 +8,6 @@ use crate::campaign::policy::TestPolicy;
 use crate::failure::escaped;
 use crate::failure::note::Note;
 use crate::failure::note::NoteKind::{Detail, NotTried, Warning};
-use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::progress::{MARKS_MAX, Work};
 use crate::report::{Wording, counted};
 use crate::run::request::Outcome;
@@ -75,8 +74,7 @@ impl WorkSummary {
         self.wants_faults |= outcome.has_plans
             || !outcome.families_on.is_empty()
             || self.chaos.is_some_and(|(kind, _)| kind != ChaosKind::Given);
-        self.has_fault |= outcome.report.has_signals
-            || FaultFamily::ALL.iter().any(|it| outcome.report.faults.count(*it) > 0);
+        self.has_fault |= outcome.report.has_signals || outcome.report.faults.cause_count() > 0;
         self.servers_max = self.servers_max.max(work.servers);
         self.unknown_name = self.unknown_name.take().or_else(|| work.unknown_name.clone());
         for (measure, value) in measures(work) {

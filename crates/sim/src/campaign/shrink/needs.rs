@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::campaign::replay_line::Replay;
+use crate::clock::jiffy::Jiffy;
 use crate::failure::limit::is_stop_requested;
 use crate::providers::is_speed;
 use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape};
@@ -24,6 +25,7 @@ impl Need {
             Self::Speed => without(is_speed),
             Self::Fraction => Some(later(tape, number * GOLDEN_STEP)),
             Self::Tick => None,
+            Self::FileTimes => without(|key| *key == Jiffy::KEY),
             Self::Random => Some(with(RANDOM_SALT, number)),
             Self::ExactTimers => USUAL_LATENESS.get(turn).map(|micros| with(LATE_TIMERS, *micros)),
         }
@@ -46,6 +48,10 @@ pub(crate) fn find(scenario: &dyn Scenario, replay: &Replay, cause: &str) -> BTr
             outcome.abandoned().is_none() && outcome.cause().as_deref() != Some(cause)
         })
     };
+    // Any other change can move a write into the next jiffy.
+    if is_needed(&Need::FileTimes, 0) {
+        return [Need::FileTimes].into();
+    }
     let of_turn = |turn| {
         let mut found: BTreeSet<Need> =
             is_needed(&Need::Order, turn).then_some(Need::Order).into_iter().collect();

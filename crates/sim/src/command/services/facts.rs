@@ -165,7 +165,7 @@ impl Inner {
     fn effects(&self, core: &WorldState) -> Vec<(String, Vec<(Effect, bool)>)> {
         let mut shown = Effect::OF_PRESETS.to_vec();
         shown.extend(self.settings.disk_failures.iter().map(|(failure, _)| failure.effect()));
-        shown.extend(self.settings.movable.is_some().then_some(Effect::NewAddress));
+        shown.extend(&self.settings.requested);
         let of_node =
             |node: &NodeId| shown.iter().map(|it| (*it, core.kernel.faults.has_effect(*node, *it))).collect();
         let names = self.settings.services.iter().map(|policy| policy.name.clone());

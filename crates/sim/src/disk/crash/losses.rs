@@ -172,7 +172,14 @@ impl Disk {
         inode: InodeId,
         range: &Range<u64>,
     ) {
-        self.log_fault(kernel, FaultFamily::TornWrite, inode, range);
+        // Without torn writes, a power cut loses only the bytes that a failed sync has left in the cache.
+        let is_torn = kernel.allows(FaultFamily::TornWrite);
+        self.log_fault(
+            kernel,
+            if is_torn { FaultFamily::TornWrite } else { FaultFamily::SyncFailure },
+            inode,
+            range,
+        );
         if kernel.faults.is_keeping() {
             self.changes_of(inode).ranges.insert(range.clone());
         }

@@ -170,6 +170,8 @@ impl Disk {
         let (node, site) = (self.node, ChoiceSite::CrashNames.of(self.node));
         let lost = if self.journal.is_some() {
             self.crash_journal(kernel, kind)
+        } else if !kernel.allows(FaultFamily::LostName) {
+            self.tree.crash(|| true)
         } else if let Some(plan) = kind.plan() {
             let mut kept = plan.lost_records..self.tree.change_count();
             self.tree.crash(|| kept.next().is_some())
@@ -209,7 +211,8 @@ impl Disk {
         kind: CrashKind,
     ) {
         let before = self.tree.file(inode).contents.len();
-        let (mut left, extents) = if let Some(plan) = kind.plan() {
+        let plan = if kernel.allows(FaultFamily::TornWrite) { kind.plan() } else { Some(Plan::KEEPS_ALL) };
+        let (mut left, extents) = if let Some(plan) = plan {
             Survivor::planned(&self.tree.file(inode).contents, plan.fate_of(inode), self.journal.is_some())
         } else if self.journal.is_some() {
             self.crash_pages(kernel, inode, kind)
@@ -309,7 +312,7 @@ impl Disk {
     fn corrupt_some<E>(
         &self,
         kernel: &mut Kernel<E>,
-        corruption: &CorruptionMap,
+        corruption: &mut CorruptionMap,
         inode: InodeId,
         kind: CrashKind,
         left: &mut Survivor,

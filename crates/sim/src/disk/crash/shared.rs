@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::is_crash_point;
+use crate::clock::Clocks;
 use crate::disk::operation::{Operation, Request, State};
 use crate::disk::tree::InodeId;
 use crate::disk::{CrashKind, DiskDue, Disks, OperationId};
 use crate::kernel::{Kernel, NodeId};
-use crate::wall_clock::Clocks;
 
 #[derive(Debug, Default)]
 pub(in crate::disk) struct Volume {

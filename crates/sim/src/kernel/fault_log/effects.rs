@@ -26,6 +26,8 @@ pub enum Effect {
     LostDisk,
     NewAddress,
     OldDisk,
+    WrongClock,
+    SlowDns,
 }
 
 impl Effect {
@@ -44,6 +46,9 @@ impl Effect {
         Self::Disk,
     ];
 
+    /// The effects that a Compose file can ask for, beside the failures of disks.
+    pub const ON_REQUEST: [Self; 3] = [Self::NewAddress, Self::WrongClock, Self::SlowDns];
+
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         let others = [
             Self::FailedSync,
@@ -52,6 +57,8 @@ impl Effect {
             Self::LostDisk,
             Self::NewAddress,
             Self::OldDisk,
+            Self::WrongClock,
+            Self::SlowDns,
         ];
         Self::OF_PRESETS.iter().copied().chain(others)
     }
@@ -76,6 +83,8 @@ impl Effect {
             Self::LostDisk => "lost_disk",
             Self::NewAddress => "new_address",
             Self::OldDisk => "old_disk",
+            Self::WrongClock => "wrong_clock",
+            Self::SlowDns => "slow_dns",
         }
     }
 
@@ -104,6 +113,8 @@ impl Effect {
             F::NoSpace => Self::FullDisk,
             F::BitRot => Self::FlippedBit,
             F::CrashAndWipe => Self::LostDisk,
+            F::WrongClock => Self::WrongClock,
+            F::SlowDns => Self::SlowDns,
             _ => return None,
         })
     }

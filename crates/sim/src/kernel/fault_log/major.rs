@@ -71,6 +71,8 @@ impl FaultLog {
             F::PhantomWrite,
             F::BitRot,
             F::DiskStall,
+            F::WrongClock,
+            F::SlowDns,
         ];
         self.outages.count + others.into_iter().filter(|family| self.count(*family) > 0).count()
     }

@@ -55,7 +55,7 @@ pub enum FaultFamily {
     LookupFailure,
     /// A sleep took longer than requested.
     BuggifiedDelay,
-    /// A wall clock ran too fast or too slow, or had a constant offset.
+    /// A wall clock or a monotonic clock ran too fast or too slow, or had a constant offset.
     ClockDrift,
     /// A wall clock jumped.
     ClockStep,
@@ -97,11 +97,17 @@ pub enum FaultFamily {
     DiskStall,
     /// A disk was slow for a while.
     DiskThrottle,
+    /// The monotonic clock of a server restarted at a boot.
+    ClockReset,
+    /// The wall clock of a server was wrong by hours or years.
+    WrongClock,
+    /// A name lookup took seconds or failed, in an outage of the name server.
+    SlowDns,
 }
 
 impl FaultFamily {
     /// All families, in the order of their declaration.
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 39] = [
         Self::RandomClose,
         Self::BitFlip,
         Self::ConnectRefused,
@@ -138,6 +144,9 @@ impl FaultFamily {
         Self::BitRot,
         Self::DiskStall,
         Self::DiskThrottle,
+        Self::ClockReset,
+        Self::WrongClock,
+        Self::SlowDns,
     ];
 
     /// The family's name in reports: lower-case words joined by hyphens.
@@ -179,6 +188,9 @@ impl FaultFamily {
             Self::BitRot => "bit-rot",
             Self::DiskStall => "disk-stall",
             Self::DiskThrottle => "disk-throttle",
+            Self::ClockReset => "clock-reset",
+            Self::WrongClock => "wrong-clock",
+            Self::SlowDns => "slow-dns",
         }
     }
 }
@@ -280,6 +292,11 @@ impl FaultLog {
     /// Number of faults of `family` that took effect.
     pub fn count(&self, family: FaultFamily) -> u64 {
         self.counts[family as usize]
+    }
+
+    /// Number of faults that can explain an error. The reset of a clock only follows a restart, which needs its own cause.
+    pub(crate) fn cause_count(&self) -> u64 {
+        self.counts.iter().sum::<u64>() - self.count(FaultFamily::ClockReset)
     }
 
     /// The faults in the order in which they took effect. Empty unless the world was configured with

@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::time::Duration;
 
 use super::Interface;
 use crate::kernel::fault_log::FaultFamily;
@@ -22,6 +23,26 @@ pub(crate) enum LookupError {
     Failed(String),
     #[error("the host name {0:?} does not resolve, because its container is stopped: try again")]
     Stopped(String),
+}
+
+/// A name server that is slow, or fails.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DnsOutage {
+    /// The time until its response.
+    pub(crate) delay: Duration,
+    pub(crate) fails: bool,
+    pub(crate) spares_clients: bool,
+}
+
+impl DnsOutage {
+    /// Completes "each lookup ..".
+    pub(crate) fn text(self) -> String {
+        match self {
+            Self { fails: false, delay, .. } => format!("takes {delay:.1?}"),
+            Self { delay: Duration::ZERO, .. } => "fails".to_owned(),
+            Self { delay, .. } => format!("fails after {delay:.1?}"),
+        }
+    }
 }
 
 impl LookupError {
@@ -46,6 +67,24 @@ impl Network {
         }
     }
 
+    /// Begins a lookup. Returns the time that must pass before [`Self::lookup`], if the name server has an outage.
+    pub(crate) fn begin_lookup<E>(
+        &self,
+        kernel: &mut Kernel<E>,
+        node: NodeId,
+        host: &str,
+    ) -> Option<Duration> {
+        let needs_server = || host.parse::<IpAddr>().is_err() && host != "localhost";
+        let outage = self.dns_outage_of(kernel, node).filter(|_| needs_server())?;
+        kernel.fault(FaultFamily::SlowDns, Some(node), || format!("the lookup of {host} {}", outage.text()));
+        Some(outage.delay)
+    }
+
+    fn dns_outage_of<E>(&self, kernel: &Kernel<E>, node: NodeId) -> Option<DnsOutage> {
+        let is_hit = |outage: &DnsOutage| !outage.spares_clients || kernel.progress.is_server(Some(node));
+        self.dns_outage.filter(|outage| is_hit(outage) && !kernel.choices.are_faults_stopped())
+    }
+
     /// Looks up `host`, and returns at least one address.
     ///
     /// `host` is the name of a node, an address as text, or `localhost` for both loopback addresses. It can also be
@@ -67,6 +106,9 @@ impl Network {
         if host.is_empty() || !host.bytes().all(is_part_of_name) {
             kernel.progress.connect_to_unknown(node, Some(host));
             return Err(LookupError::Malformed(host.to_owned()));
+        }
+        if self.dns_outage_of(kernel, node).is_some_and(|outage| outage.fails) {
+            return Err(LookupError::Failed(host.to_owned()));
         }
         let chance = self.settings.chaos.lookup_failure;
         let site = link_between(node, node).site(LinkFault::Connect);

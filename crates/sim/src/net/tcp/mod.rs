@@ -93,12 +93,15 @@ impl Network {
         }
         let hangs = self.settings.chaos.connect_failure_mode == super::ConnectFailureMode::Probabilistic
             && kernel.choices.pick(ChoiceFamily::Network, site, 2) == 1;
-        if hangs {
+        let may_refuse = kernel.allows(FaultFamily::ConnectRefused);
+        if (hangs || !may_refuse) && kernel.allows(FaultFamily::ConnectHang) {
             kernel.fault(FaultFamily::ConnectHang, Some(node), || format!("connection {number}"));
             ConnectFault::Hang
-        } else {
+        } else if may_refuse {
             connection.is_refused = true;
             ConnectFault::Refuse
+        } else {
+            ConnectFault::None
         }
     }
 

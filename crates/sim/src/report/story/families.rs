@@ -14,8 +14,8 @@ pub(super) fn entries<'a>(faults: impl Iterator<Item = Fault<'a>>, names: &Names
     let mut entries = Vec::new();
     let mut families = BTreeMap::<FaultFamily, Vec<Fault<'a>>>::new();
     for (incident, fault) in faults {
-        if fault.family == FaultFamily::SlowLink && fault.node.is_none() {
-            // The detail is a sentence about all links.
+        if matches!(fault.family, FaultFamily::SlowLink | FaultFamily::DiskThrottle) && fault.node.is_none() {
+            // The detail is a sentence about all links or disks.
             entries.push(Entry::new(incident, Kind::Fault, Vec::new(), fault.detail.clone()));
         } else {
             families.entry(fault.family).or_default().push((incident, fault));
@@ -54,7 +54,7 @@ fn entry(faults: &[Fault<'_>], names: &Names<'_>) -> Entry {
     };
     let details = match (kind, first.family) {
         (Kind::Fault, _) => vec![example("first", first), example("last", last)],
-        (_, FaultFamily::ClockDrift) => vec![example("last", last)],
+        (_, FaultFamily::ClockDrift) => vec![example("first", first), example("last", last)],
         _ => Vec::new(),
     };
     Entry { until: Some(last.time), details, ..Entry::new(start, kind, nodes, text) }
@@ -93,6 +93,9 @@ const fn describe(family: FaultFamily) -> (Kind, &'static str) {
         FaultFamily::LookupFailure => (Kind::Minor, "a name lookup fails"),
         FaultFamily::BuggifiedDelay => (Kind::Minor, "a timer fires late"),
         FaultFamily::ClockDrift => (Kind::Minor, "a program reads a wrong clock"),
+        FaultFamily::ClockReset => (Kind::Minor, "the monotonic clock restarts"),
+        FaultFamily::SlowDns => (Kind::Minor, "a name lookup meets the DNS outage"),
+        FaultFamily::WrongClock => (Kind::Fault, "the wall clock becomes wrong"),
         FaultFamily::ShortIo => (Kind::Minor, "a read or write of a file is partial"),
         FaultFamily::DiskThrottle => (Kind::Minor, "the disk is slow"),
         FaultFamily::BitFlip => (Kind::Fault, "the network flips a bit"),

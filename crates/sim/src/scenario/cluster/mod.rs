@@ -1,6 +1,7 @@
 //! The members of one run, and the operations on them: start, kill, shut down, boot.
 
 mod boots;
+mod budget;
 mod ending;
 mod fault_stop;
 mod grace;
@@ -182,6 +183,7 @@ impl Cluster {
         };
         let members: Vec<Member> = plans.into_iter().map(member).collect();
         world.network().set_groups(groups_of(&members));
+        enter(world.shared.id, |core| core.disks.set_default_budget(budget::default_budget(&members)));
         let shared = Shared {
             world: world.downgrade(),
             state,

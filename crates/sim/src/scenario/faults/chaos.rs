@@ -4,12 +4,12 @@ use std::fmt;
 use std::time::Duration;
 
 use super::attrition::Attrition;
+use crate::clock::ClockConfiguration;
 use crate::disk::StorageConfiguration;
 use crate::kernel::fault_log::FaultFamily;
 use crate::net::{NetworkConfiguration, NetworkFaults};
 use crate::random::choice::Chance;
 use crate::scenario::context::Peer;
-use crate::wall_clock::ClockConfiguration;
 use crate::world::nodes::code_sites::Allowed;
 
 /// The faults of a test, and how long they last.
@@ -37,6 +37,8 @@ pub struct Chaos {
     pub(super) spares_first_start: bool,
     pub(super) has_process_kills: bool,
     pub(super) has_old_disks: bool,
+    /// The families of [`super::requested`] that the test asks for.
+    requested: Vec<FaultFamily>,
     pub(crate) spares_majorities: bool,
 }
 
@@ -80,6 +82,8 @@ impl Chaos {
     /// - datagrams: loss, duplication, reordering
     /// - names: failed lookups
     /// - wall clocks: offset, drift, jumps
+    /// - [monotonic clocks](crate::SimTimeProvider) of servers: offset, drift, and a reset at each boot
+    /// - file timestamps: a granularity of 1, 4 or 10 ms, which is no fault and has no family
     /// - timers: late sleeps
     /// - executables: after 32 runs, stalls of up to 131 ms at accesses to shared data, counted as `pause`
     /// - disks: stalls, low speed, short reads and writes
@@ -92,13 +96,14 @@ impl Chaos {
     /// Only a minority of the servers of one kind is down at a time, and no fault lasts longer than seconds.
     /// [`Self::datacenter`] goes beyond that.
     ///
-    /// To add the other faults, call [`Self::with_bad_disks`] and [`Self::with_corruption`].
+    /// The methods whose names begin with `with_` add the other faults.
     pub fn swarm() -> Self {
         Self { kind: ChaosKind::Swarm, attrition: Some(Attrition::default()), ..Self::none() }
     }
 
     /// Turns on no faults except those that [`Self::attrition`], [`Self::network`], [`Self::storage`] and
-    /// [`Self::clocks`] set, for 30 s of simulated time. `buggify` sites can still fire: see [`Self::buggify`].
+    /// [`Self::clocks`] set, for 30 s of simulated time. `buggify` sites can still fire: see [`Self::buggify`]. If a server
+    /// boots again, its monotonic clock restarts.
     pub fn none() -> Self {
         Self {
             duration: Duration::from_secs(30),
@@ -114,6 +119,7 @@ impl Chaos {
             spares_first_start: false,
             has_process_kills: false,
             has_old_disks: false,
+            requested: Vec::new(),
             spares_majorities: false,
         }
     }
@@ -141,7 +147,8 @@ impl Chaos {
 
     /// Also draws, for each seed, corruption that only the program's own checksums find: flipped bits on the network
     /// and on disks, and reads and writes at the wrong offset. Counted as `bit-flip`, `bit-rot`, `misdirected-read`,
-    /// `misdirected-write`, `phantom-write` and `crash-garbage`.
+    /// `misdirected-write`, `phantom-write` and `crash-garbage`. A [`FaultBudget`](crate::FaultBudget) keeps a majority of
+    /// the disks intact.
     pub fn with_corruption(self) -> Self {
         Self { has_corruption: true, ..self }
     }
@@ -153,6 +160,28 @@ impl Chaos {
     /// may refuse the copy by ending with an error. It then gets its newest disk back, and boots again.
     pub fn with_old_disks(self) -> Self {
         Self { has_old_disks: true, ..self }
+    }
+
+    /// Also makes the wall clock of one server wrong, in half of the runs. The error is between an hour and 15 years, ahead
+    /// or behind. It lasts for up to 6.4 s, or for good: also after a reboot, and after faults are healed. Counted as
+    /// `wrong-clock`.
+    pub fn with_wrong_clock(self) -> Self {
+        self.with_request(FaultFamily::WrongClock)
+    }
+
+    /// Also gives the name server an outage, in half of the runs. Each lookup then takes 1 to 8 s, or fails. Counted as
+    /// `slow-dns`.
+    ///
+    /// After the first 32 runs, some runs instead reset the connections between servers, and let each lookup of a server take
+    /// 4 s until faults end. Each kind of [marked](crate::mark_progress) call that worked before must then resume.
+    pub fn with_slow_dns(self) -> Self {
+        self.with_request(FaultFamily::SlowDns)
+    }
+
+    fn with_request(mut self, family: FaultFamily) -> Self {
+        self.attrition.get_or_insert_with(Attrition::inert);
+        self.requested.push(family);
+        self
     }
 
     /// Also kills child processes of executables with SIGKILL, at their accesses to shared data. This begins after 32
@@ -177,7 +206,8 @@ impl Chaos {
         Self { storage: Some(configuration), ..self }
     }
 
-    /// Sets the wall clocks' faults. By default, [`Self::swarm`] draws them for each seed.
+    /// Sets the wall clocks' faults. By default, [`Self::swarm`] draws them for each seed. With this setting, monotonic clocks
+    /// do not drift.
     pub fn clocks(self, configuration: ClockConfiguration) -> Self {
         Self { clocks: Some(configuration), ..self }
     }
@@ -189,8 +219,11 @@ impl Chaos {
         Self { buggify: Some((chance(activation_probability), chance(firing_probability))), ..self }
     }
 
-    /// Makes [`Self::swarm`] leave out the faults of `family` in all seeds. Faults that [`Self::network`],
-    /// [`Self::storage`] and [`Self::clocks`] set stay on.
+    /// Disables the faults of `family` in all seeds, whichever preset or setting of this chaos has them. A
+    /// [plan of faults](crate::Test::inject) can still inject them by name, and a disk is still full at its capacity.
+    ///
+    /// Without `torn-write`, a power cut keeps all bytes of files. Without `lost-name`, it keeps all directory entries. To kill
+    /// only processes, call [`Test::limit_power_cuts`](crate::Test::limit_power_cuts) with 0.
     pub fn without(mut self, family: FaultFamily) -> Self {
         self.without.push(family);
         self
@@ -213,8 +246,8 @@ impl Chaos {
 
     /// The network and the disks that the test has set, and no drawn fault.
     pub(crate) fn baseline(&self) -> Self {
-        let Self { duration, storage, network, .. } = self.clone();
-        Self { duration, storage, network, ..Self::quiet() }
+        let Self { duration, storage, network, without, .. } = self.clone();
+        Self { duration, storage, network, without, ..Self::quiet() }
     }
 
     /// Whether these faults can take a server down in its first start.
@@ -229,12 +262,20 @@ impl Chaos {
 
     pub(crate) fn site_faults(&self) -> Allowed {
         let stalls = self.kind != ChaosKind::Given && !self.without.contains(&FaultFamily::Pause);
-        Allowed { stalls, kills: self.has_process_kills, ..Allowed::default() }
+        Allowed {
+            stalls,
+            kills: self.has_process_kills && self.allows(FaultFamily::Crash),
+            ..Allowed::default()
+        }
     }
 
     /// Whether the test has not left out `family`.
     pub(crate) fn allows(&self, family: FaultFamily) -> bool {
         !self.without.contains(&family)
+    }
+
+    pub(super) fn requests(&self, family: FaultFamily) -> bool {
+        self.requested.contains(&family) && self.allows(family)
     }
 
     pub(crate) const fn kind(&self) -> ChaosKind {
@@ -270,6 +311,9 @@ impl fmt::Debug for Chaos {
         }
         if self.has_old_disks {
             fields.field("has_old_disks", &true);
+        }
+        if !self.requested.is_empty() {
+            fields.field("requested", &self.requested);
         }
         if self.spares_majorities {
             fields.field("spares_majorities", &true);

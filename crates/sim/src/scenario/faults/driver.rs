@@ -30,6 +30,8 @@ pub(crate) enum Site {
     LastPowerCut,
     FirstKill,
     DiskHang,
+    WrongClock,
+    DnsOutage,
 }
 
 impl Driver {

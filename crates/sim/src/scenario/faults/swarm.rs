@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use crate::clock::ClockConfiguration;
 use crate::disk::{CrashConfiguration, StorageConfiguration};
 use crate::kernel::fault_log::FaultFamily;
 use crate::net::{
@@ -11,7 +12,6 @@ use crate::net::{
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
 use crate::random::setup_sites::{KILLS, LATENCY, SCHEDULE, STRENGTHS};
 use crate::scenario::faults::attrition::Attrition;
-use crate::wall_clock::ClockConfiguration;
 use crate::world::SchedulePolicy;
 
 /// Draws the faults of one seed.

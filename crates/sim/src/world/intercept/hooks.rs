@@ -3,6 +3,7 @@
 use samestep_interpose::{CLOCK_REALTIME, Hooks};
 
 use super::{Intercepted, intercept, outside};
+use crate::clock::monotonic::FIRST_UPTIME;
 use crate::kernel::FIXED_EPOCH;
 use crate::random::stream::Stream;
 use crate::world::WorldState;
@@ -33,11 +34,12 @@ fn read_clock(clock: i32) -> Option<i64> {
         if is_wall_clock {
             core.wall_clock_nanos(core.kernel.node)
         } else {
-            MONOTONIC_BEGAN_NANOS + i128::from(core.kernel.now.as_nanos())
+            let now = core.kernel.now;
+            let of_node = core.kernel.node.map(|node| core.clocks.monotonic(node).uptime(now));
+            of_node.unwrap_or(FIRST_UPTIME + now.since_start()).as_nanos().cast_signed()
         }
     };
-    let at_start =
-        || if is_wall_clock { FIXED_EPOCH.as_nanos().cast_signed() } else { MONOTONIC_BEGAN_NANOS };
+    let at_start = || if is_wall_clock { FIXED_EPOCH } else { FIRST_UPTIME }.as_nanos().cast_signed();
     let nanos = intercept(Intercepted::Clock, shown).or_else(|| outside(|_| at_start()))?;
     Some(i64::try_from(nanos.max(0)).unwrap_or(i64::MAX))
 }
@@ -46,6 +48,3 @@ const CLOCK_PROCESS_CPUTIME_ID: i32 = 2;
 const CLOCK_THREAD_CPUTIME_ID: i32 = 3;
 const CLOCK_REALTIME_COARSE: i32 = 5;
 const CLOCK_TAI: i32 = 11;
-/// One day instead of zero, because some programs subtract a duration from a clock that they assume has run for
-/// long.
-const MONOTONIC_BEGAN_NANOS: i128 = 86_400 * 1_000_000_000;

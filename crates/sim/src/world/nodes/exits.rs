@@ -7,7 +7,6 @@ use crate::failure::Failure;
 use crate::failure::known::entry_for;
 use crate::failure::record::Record;
 use crate::kernel::NodeId;
-use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::refusals::Endpoint;
 use crate::kernel::time::SimTime;
 use crate::world::WorldState;
@@ -23,7 +22,7 @@ pub(crate) struct Waiting {
 impl WorldState {
     /// Whether no fault has acted so far.
     pub(crate) fn is_calm(&self) -> bool {
-        FaultFamily::ALL.iter().all(|family| self.kernel.faults.count(*family) == 0)
+        self.kernel.faults.cause_count() == 0
     }
 
     /// Judges the error of the server on `node`, which restarts. The system must have started. Returns whether the

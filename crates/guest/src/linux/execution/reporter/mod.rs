@@ -108,7 +108,13 @@ impl Reporter {
                     self.lines.push(stream, &bytes).iter().for_each(|line| self.emit(stream, line));
                 }
                 Report::Call(line) => match &self.tracer {
-                    Some(Tracer(on_call)) => on_call(self.providers.time().now(), &line),
+                    Some(Tracer(on_call)) => {
+                        let simulator = simulator::current();
+                        on_call(
+                            simulator.map_or_else(|| self.providers.time().now(), |it| it.simulation_time()),
+                            &line,
+                        );
+                    }
                     None => self.emit(Stream::Stdout, &line),
                 },
                 Report::Check(bytes) => self.simulator.iter().for_each(|it| it.apply_check(&bytes)),

@@ -57,7 +57,7 @@ pub(super) fn return_without_signals() -> ! {
         )
     });
     breakpoints::update(site_mode);
-    vdso::show(clocks.wall, clocks.monotonic + uptime_at_start, wants_call);
+    vdso::show(clocks.wall, clocks.monotonic + uptime_at_start, clocks.wall_at_tick.is_some(), wants_call);
     watch_clock();
     context::with(|context| context.user.stack = fibers::signal_stack());
     resume()

@@ -47,7 +47,8 @@ impl Story {
     /// Whether a run with these `effects` has had each kind of fault of the story.
     pub(super) fn is_tried_by(&self, effects: &[(NodeId, Effect)]) -> bool {
         self.0.iter().all(|hit| {
-            let is_of_link = matches!(hit.effect, Effect::Partition | Effect::Send | Effect::Network);
+            let is_of_link =
+                matches!(hit.effect, Effect::Partition | Effect::Send | Effect::Network | Effect::SlowDns);
             effects
                 .iter()
                 .any(|(node, effect)| *effect == hit.effect && (is_of_link || hit.cluster.contains(node)))
@@ -95,8 +96,10 @@ impl Story {
             | Effect::OldDisk => {
                 vec![Assignment::new(Strategy::DiskFailure)]
             }
-            // Only their own strategies have these.
-            Effect::ChildKill | Effect::Stall | Effect::NewAddress => Vec::new(),
+            // Only their own strategies have the first three, and any strategy can have the others.
+            Effect::ChildKill | Effect::Stall | Effect::NewAddress | Effect::WrongClock | Effect::SlowDns => {
+                Vec::new()
+            }
         };
         aimed.retain(|it| system.admitted.contains(&it.strategy));
         aimed

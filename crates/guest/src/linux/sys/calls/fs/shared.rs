@@ -29,7 +29,7 @@ pub(crate) fn create_memory_file(mode: u32) -> Result<Arc<MemoryFile>, Errno> {
     let file = rustix::fs::memfd_create("shared memory", MemfdFlags::CLOEXEC)
         .map_err(|error| errno(error.into()))?
         .into();
-    let now = with_kernel(|kernel| kernel.clocks().wall);
+    let now = with_kernel(|kernel| kernel.clocks().coarse_wall());
     let status = with_kernel(|kernel| Stat {
         mount: Mount::Memory,
         file_type: FileType::Regular,
@@ -49,7 +49,7 @@ pub(crate) fn create_memory_file(mode: u32) -> Result<Arc<MemoryFile>, Errno> {
 /// Updates the times and the set-id bits after a change of the bytes by the running process.
 pub(super) fn note_change(memory: &MemoryFile) {
     let mut status = memory.status();
-    status.modified = with_kernel(|kernel| kernel.clocks().wall);
+    status.modified = with_kernel(|kernel| kernel.clocks().coarse_wall());
     status.changed = status.modified;
     status.mode = users::mode_after_change(*status).unwrap_or(status.mode);
 }

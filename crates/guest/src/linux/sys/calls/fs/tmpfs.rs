@@ -102,7 +102,7 @@ fn insert(path: &[u8], memory: Arc<MemoryFile>) {
 
 /// Updates the times of an entry's file and of its directory.
 fn note_change(path: &[u8]) {
-    let now = with_kernel(|kernel| kernel.clocks().wall);
+    let now = with_kernel(|kernel| kernel.clocks().coarse_wall());
     if let Ok(file) = find(path) {
         file.status().changed = now;
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::kernel::NodeId;
-use Trouble::{Dead, Deaf, HungDisk, Mute, NarrowLinks, Paused, SlowBoth, SlowLinks, SlowSyncs};
+use Trouble::{Dead, Deaf, HungDisk, Mute, NarrowLinks, Paused, SlowBoth, SlowDns, SlowLinks, SlowSyncs};
 
 /// Saved replay lines have the numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -20,6 +20,8 @@ pub(crate) enum Trouble {
     SlowBoth = 8,
     /// The largest value of a workload needs about a second on a link.
     NarrowLinks = 9,
+    /// The servers lose their connections to each other, and each of their lookups takes seconds.
+    SlowDns = 0,
 }
 
 /// The server that a fault hits, and its moment. Saved replay lines have the numbers.
@@ -42,12 +44,12 @@ pub(crate) struct Condition {
 }
 
 impl Trouble {
-    pub(crate) const ALL: [Self; 9] =
-        [Dead, Deaf, Mute, Paused, HungDisk, SlowLinks, SlowSyncs, SlowBoth, NarrowLinks];
+    pub(crate) const ALL: [Self; 10] =
+        [Dead, Deaf, Mute, Paused, HungDisk, SlowLinks, SlowSyncs, SlowBoth, NarrowLinks, SlowDns];
 
     /// Whether it slows all servers. If not, it hits a minority.
     pub(crate) const fn is_slow(self) -> bool {
-        matches!(self, SlowLinks | SlowSyncs | SlowBoth | NarrowLinks)
+        matches!(self, SlowLinks | SlowSyncs | SlowBoth | NarrowLinks | SlowDns)
     }
 
     pub(crate) const fn needs_disk(self) -> bool {
@@ -65,11 +67,15 @@ impl Trouble {
             SlowSyncs => "slow syncs",
             SlowBoth => "slow links and syncs",
             NarrowLinks => "links of low bandwidth",
+            SlowDns => "slow DNS",
         }
     }
 }
 
 impl Condition {
+    /// It has no victim. Its aim only keeps its variant above 0, which a tape would leave out.
+    pub(crate) const SLOW_DNS: Self = Self { trouble: SlowDns, aim: Aim::Follower, is_long: false };
+
     /// The conditions that a search tries in turn, each with a server of its cluster.
     pub(crate) fn walk(troubles: &[Trouble], clusters: &[Vec<NodeId>]) -> Vec<(NodeId, Self)> {
         let mut clusters: Vec<&Vec<NodeId>> = clusters.iter().collect();

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use super::condition::Trouble;
 use super::{Begun, Lasting};
 use crate::failure::Failure;
 use crate::failure::record::Record;
@@ -18,6 +19,8 @@ use crate::scenario::faults::driver::Driver;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cure {
     Speed,
+    /// Lookups are fast again.
+    FastDns,
     /// The faulty servers' processes are killed and their links healed, so that their sockets close.
     Kill,
     /// The killed servers boot again. Only a test that declares that it survives their death has this control.
@@ -69,6 +72,7 @@ impl Lasting {
         let is_declared = begun.faulty.first().is_some_and(|it| driver.cluster.survives(*it) > 0);
         let cures: &[Cure] = match begun.faulty[..] {
             _ if starved.is_empty() => &[],
+            [] if self.condition.trouble == Trouble::SlowDns => &[Cure::FastDns],
             // A system that stops as a whole may be tuned for a fast network.
             [] if others.is_empty() => &[],
             [] => &[Cure::Speed],
@@ -137,6 +141,7 @@ impl Cure {
         let trouble = lasting.condition.trouble.words();
         match self {
             Self::Speed => format!("with {trouble}, while other calls go on"),
+            Self::FastDns => format!("with {trouble}, although each lookup succeeds"),
             Self::Kill => format!("beside {trouble}, and works once that server is killed"),
             Self::Return => {
                 "beside a dead server, although the test declares that it survives one".to_owned()
@@ -148,6 +153,7 @@ impl Cure {
         let names: Vec<&str> = begun.faulty.iter().map(|it| driver.cluster.peer(*it).name.as_str()).collect();
         match self {
             Self::Speed => "the servers are fast again".to_owned(),
+            Self::FastDns => "lookups are fast again".to_owned(),
             Self::Kill => format!("the control kills {} and closes its sockets", names.join(" and ")),
             Self::Return => format!("the control boots {} again", names.join(" and ")),
         }
@@ -164,6 +170,7 @@ fn take_back(driver: &Driver, begun: &Begun, cure: Cure) -> Option<()> {
     }
     driver.with_state(|core| {
         core.network.end_slow_down();
+        core.network.dns_outage = None;
         core.network.heal_all(&mut core.kernel);
         core.disks.end_delays(core.kernel.now);
     })?;

@@ -13,12 +13,13 @@ use crate::kernel::NodeId;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::fault_log::incident::Happened;
 use crate::kernel::triggers::Arming;
-use crate::net::Partition;
+use crate::net::{DnsOutage, Partition};
 use crate::random::choice::Chance;
 use crate::scenario::faults::apply::{Fault, apply};
 use crate::scenario::faults::attrition::Limits;
 use crate::scenario::faults::driver::{Driver, Site};
 use crate::scenario::faults::outage::focus;
+use crate::scenario::faults::requested::narrate;
 
 #[derive(Debug)]
 pub(crate) struct Lasting {
@@ -52,10 +53,10 @@ impl Lasting {
         driver.with_state(|core| {
             core.kernel.progress.duties.stop_learning(core.kernel.now.since_start(), due);
         })?;
-        let begun = if self.condition.trouble.is_slow() {
-            self.slow_down(driver)?
-        } else {
-            self.hit(driver, &servers).await?
+        let begun = match self.condition.trouble {
+            Trouble::SlowDns => slow_dns(driver)?,
+            trouble if trouble.is_slow() => self.slow_down(driver)?,
+            _ => self.hit(driver, &servers).await?,
         };
         driver.with_state(|core| core.kernel.progress.duties.since = Some(core.kernel.now.since_start()))?;
         self.judge(driver, &begun).await
@@ -82,7 +83,9 @@ impl Lasting {
             for index in self.limits.servers(&driver.cluster) {
                 core.disks.slow_syncs(driver.cluster.node(index), sync);
             }
-            core.kernel.fault(FaultFamily::SlowLink, None, || format!("from now on, {text}"));
+            let has_only_syncs = self.condition.trouble == Trouble::SlowSyncs;
+            let family = if has_only_syncs { FaultFamily::DiskThrottle } else { FaultFamily::SlowLink };
+            core.kernel.fault(family, None, || format!("from now on, {text}"));
         })?;
         Some(Begun { faulty: Vec::new(), text })
     }
@@ -180,6 +183,20 @@ impl Lasting {
     }
 }
 
+/// A server looks up a name only when it connects, so this also resets the connections between servers.
+fn slow_dns(driver: &Driver) -> Option<Begun> {
+    let outage = DnsOutage { delay: LOOKUP_TIME, fails: false, spares_clients: true };
+    let text = format!("each DNS lookup of a server {}", outage.text());
+    driver.with_state(|core| {
+        core.network.dns_outage = Some(outage);
+        core.network.reset_between_servers(&mut core.kernel);
+        narrate(core, format!("the connections between servers are reset, and from now on, {text}"));
+    })?;
+    Some(Begun { faulty: Vec::new(), text })
+}
+
+/// Below the 5 s after which most resolvers give up an attempt, so that each lookup succeeds.
+const LOOKUP_TIME: Duration = Duration::from_secs(4);
 /// Two data centres on different continents.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(300);
 /// A busy hard disk, or a throttled volume.

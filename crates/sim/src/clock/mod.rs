@@ -1,4 +1,7 @@
-//! The wall clocks of nodes, which can be wrong. The monotonic clock always shows the time of the world.
+//! The clocks of nodes. This file has the wall clocks, and owns the [monotonic] ones and the [jiffy] of file timestamps.
+
+pub(crate) mod jiffy;
+pub(crate) mod monotonic;
 
 use std::time::{Duration, SystemTime};
 
@@ -8,12 +11,13 @@ use crate::kernel::setters::setters;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
 use crate::random::choice::ChoiceFamily;
+use jiffy::Jiffy;
+use monotonic::{MonotonicClock, MonotonicFaults};
 
 /// The errors of the nodes' wall clocks. By default, all clocks are right.
 ///
-/// The errors affect only [`wall_clock`](samestep_provider_traits::TimeProvider::wall_clock). The monotonic time of
-/// [`now`](samestep_provider_traits::TimeProvider::now) is right on every node. Each node has one clock for all its
-/// boots, so a reboot does not correct it.
+/// The errors affect only [`wall_clock`](samestep_provider_traits::TimeProvider::wall_clock), and not the
+/// [monotonic clock](crate::SimTimeProvider). Each node has one wall clock for all its boots, so a reboot does not correct it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClockConfiguration {
     /// Maximum offset of a node's clock at the start, forward or back. The offset is random. Default: zero.
@@ -35,14 +39,15 @@ setters!(ClockConfiguration {
     step_max: Duration,
 });
 
-impl ClockConfiguration {}
-
 /// The clocks of all nodes, and that of the test itself, whose only error is the drift of [`SeedTimer`].
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
     configuration: ClockConfiguration,
     of_test: SeedTimer,
     nodes: Vec<NodeClock>,
+    monotonic_faults: MonotonicFaults,
+    monotonic: Vec<MonotonicClock>,
+    jiffy: Option<Jiffy>,
 }
 
 #[derive(Debug)]
@@ -52,6 +57,8 @@ struct NodeClock {
     /// Drift after [`Self::since`], in parts per million. Negative if the clock is slow.
     drift_ppm: i64,
     since: SimTime,
+    /// The further offset by [`FaultFamily::WrongClock`].
+    wrong_by_nanos: i64,
     steps: Arrivals,
     timer: SeedTimer,
 }
@@ -64,12 +71,37 @@ struct SeedTimer {
 
 impl Clocks {
     /// No clocks. Each node that is added gets a clock with the errors of `configuration`.
-    pub(crate) fn new(configuration: ClockConfiguration) -> Self {
-        Self { configuration, ..Self::default() }
+    pub(crate) fn new(configuration: ClockConfiguration, monotonic_faults: MonotonicFaults) -> Self {
+        Self { configuration, monotonic_faults, ..Self::default() }
     }
 
-    /// Adds the clock of a new node. Nodes must be added in the order of their ids.
-    pub(crate) fn node_added<E>(&mut self, kernel: &mut Kernel<E>, node: NodeId) {
+    /// Adds the clocks of a new node. Nodes must be added in the order of their ids.
+    pub(crate) fn node_added<E>(&mut self, kernel: &mut Kernel<E>, node: NodeId, seed: u64) {
+        self.add_wall_clock(kernel, node);
+        let mut clock = MonotonicClock::new(node, seed);
+        if self.monotonic_faults.has_drift && kernel.progress.is_server(Some(node)) {
+            clock.draw_origin(kernel);
+            clock.draw_rate(kernel);
+        }
+        self.monotonic.push(clock);
+    }
+
+    pub(crate) fn node_booted<E>(&mut self, kernel: &mut Kernel<E>, node: NodeId) {
+        let may_reset = self.monotonic_faults.has_resets && kernel.progress.is_server(Some(node));
+        self.monotonic(node).handle_boot(kernel, may_reset);
+    }
+
+    #[inline]
+    pub(crate) fn monotonic(&mut self, node: NodeId) -> &mut MonotonicClock {
+        &mut self.monotonic[node.0 as usize]
+    }
+
+    /// Decides whether file timestamps are coarse from now on.
+    pub(crate) fn draw_jiffy<E>(&mut self, kernel: &mut Kernel<E>) {
+        self.jiffy = Jiffy::draw(kernel);
+    }
+
+    fn add_wall_clock<E>(&mut self, kernel: &mut Kernel<E>, node: NodeId) {
         assert_eq!(node.0 as usize, self.nodes.len(), "nodes must be added in the order of their numbers");
         let site = site_of(node);
         let choices = &mut kernel.choices;
@@ -80,16 +112,35 @@ impl Clocks {
         let per_second = self.configuration.steps_per_second;
         let steps = Arrivals::new(per_second, kernel.now, choices, ChoiceFamily::Clock, site);
         let timer = SeedTimer::default();
-        self.nodes.push(NodeClock { ahead_nanos, drift_ppm, since: kernel.now, steps, timer });
+        self.nodes.push(NodeClock {
+            ahead_nanos,
+            drift_ppm,
+            since: kernel.now,
+            wrong_by_nanos: 0,
+            steps,
+            timer,
+        });
     }
 
     /// Gives correct clocks the errors of `configuration`. Programs may have read them, so an offset counts as a jump.
-    pub(crate) fn reconfigure<E>(&mut self, kernel: &mut Kernel<E>, configuration: ClockConfiguration) {
+    /// A monotonic clock cannot jump, so it keeps its origin.
+    pub(crate) fn reconfigure<E>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        configuration: ClockConfiguration,
+        monotonic_faults: MonotonicFaults,
+    ) {
         self.configuration = configuration;
+        self.monotonic_faults = monotonic_faults;
         for (node, _) in (0..).map(NodeId).zip(std::mem::take(&mut self.nodes)) {
-            self.node_added(kernel, node);
+            self.add_wall_clock(kernel, node);
             let offset = std::mem::take(&mut self.nodes[node.0 as usize].ahead_nanos);
-            self.step(kernel, node, offset);
+            if kernel.allows(FaultFamily::ClockStep) {
+                self.step(kernel, node, offset);
+            }
+            if monotonic_faults.has_drift && kernel.progress.is_server(Some(node)) {
+                self.monotonic(node).draw_rate(kernel);
+            }
         }
     }
 
@@ -106,23 +157,44 @@ impl Clocks {
         self.step_if_due(kernel, node);
         let clock = &self.nodes[node.0 as usize];
         let ahead = clock.ahead_at(kernel.now);
-        if ahead != 0 {
+        // Without that family, the error is the sum of jumps, which are logged already.
+        if ahead != 0 && kernel.allows(FaultFamily::ClockDrift) {
             let direction = if ahead < 0 { "behind" } else { "ahead" };
             let text = || {
                 format!("the wall clock is {:.3?} {direction}", Duration::from_nanos(ahead.unsigned_abs()))
             };
             kernel.fault(FaultFamily::ClockDrift, Some(node), text);
         }
-        i128::from(timer) + i128::from(ahead)
+        i128::from(timer) + self.error_at(node, kernel.now)
     }
 
-    /// The time on the wall clock of `node`, for the time stamps of files. Draws no decision and logs no fault.
-    pub(crate) fn peek<E>(&self, kernel: &Kernel<E>, node: NodeId) -> SystemTime {
-        let clock = &self.nodes[node.0 as usize];
-        let time = kernel.epoch + kernel.now.max(SimTime::from_nanos(clock.timer.nanos)).since_start();
-        let ahead = clock.ahead_at(kernel.now);
-        let error = Duration::from_nanos(ahead.unsigned_abs());
+    /// The timestamp that a file of `node` gets now. Draws no decision and logs no fault.
+    pub(crate) fn file_time<E>(&self, kernel: &Kernel<E>, node: NodeId) -> SystemTime {
+        let at = self.jiffy.map_or(kernel.now, |jiffy| jiffy.floor(kernel.now));
+        // A read of the wall clock sets the timer to the present. Only a timer that runs ahead may count.
+        let timer = SimTime::from_nanos(self.nodes[node.0 as usize].timer.nanos);
+        let time = kernel.epoch + if timer > kernel.now { timer } else { at }.since_start();
+        let ahead = self.error_at(node, at);
+        let error = Duration::from_nanos(u64::try_from(ahead.unsigned_abs()).unwrap_or(u64::MAX));
         if ahead < 0 { (time - error).max(SystemTime::UNIX_EPOCH) } else { time + error }
+    }
+
+    /// Like [`Self::file_time`]. `None` if timestamps are exact.
+    pub(crate) fn coarse_time<E>(&self, kernel: &Kernel<E>, node: NodeId) -> Option<SystemTime> {
+        self.jiffy.map(|_| self.file_time(kernel, node))
+    }
+
+    /// Sets the error of a wall clock beside its drift and its jumps.
+    pub(crate) fn set_wrong(&mut self, node: NodeId, by_nanos: i64) {
+        self.nodes[node.0 as usize].wrong_by_nanos = by_nanos;
+    }
+
+    /// The nanoseconds by which the wall clock of `node` is ahead at `time`.
+    fn error_at(&self, node: NodeId, time: SimTime) -> i128 {
+        let clock = &self.nodes[node.0 as usize];
+        i128::from(clock.ahead_at(time))
+            + i128::from(clock.wrong_by_nanos)
+            + self.monotonic[node.0 as usize].gain_at(time)
     }
 
     /// Reads the drifting clock of moonpool-sim, in nanoseconds since the start of the world. The result is never
@@ -191,7 +263,7 @@ impl Clocks {
 
 impl NodeClock {
     fn ahead_at(&self, now: SimTime) -> i64 {
-        let run = i128::from(now.as_nanos() - self.since.as_nanos());
+        let run = i128::from(now.as_nanos().saturating_sub(self.since.as_nanos()));
         let gained = run * i128::from(self.drift_ppm) / 1_000_000;
         self.ahead_nanos.saturating_add(i64::try_from(gained).unwrap_or(i64::MAX))
     }
@@ -221,7 +293,7 @@ fn signed(outcome: u64) -> i64 {
 mod tests {
     use std::time::Duration;
 
-    use super::{ClockConfiguration, Clocks, outcomes, signed};
+    use super::{ClockConfiguration, Clocks, MonotonicFaults, outcomes, signed};
     use crate::kernel::fault_log::{FaultFamily, FaultLog};
     use crate::kernel::time::SimTime;
     use crate::kernel::trace::{Keep, Trace};
@@ -235,9 +307,9 @@ mod tests {
     fn clocks(seed: u64, configuration: &ClockConfiguration) -> (Kernel<()>, Clocks) {
         let mut kernel =
             Kernel::new(Choices::drawn(seed), Trace::new(&Keep::Hash, false), FaultLog::keeping());
-        let mut clocks = Clocks::new(configuration.clone());
-        clocks.node_added(&mut kernel, A);
-        clocks.node_added(&mut kernel, B);
+        let mut clocks = Clocks::new(configuration.clone(), MonotonicFaults::default());
+        clocks.node_added(&mut kernel, A, seed);
+        clocks.node_added(&mut kernel, B, seed);
         (kernel, clocks)
     }
 
