@@ -5,6 +5,7 @@ mod assertions;
 mod availability;
 mod branch_points;
 mod broken_examples;
+mod clocks;
 mod coverage;
 mod crash;
 mod crash_causes;

@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::project::Project;
 
 /// `server` is the script of the service `a`, which also has `keys`.
-fn project(server: &str, keys: &str, settings: &str) -> Result<Project, Missing> {
+pub(crate) fn project(server: &str, keys: &str, settings: &str) -> Result<Project, Missing> {
     let project = Project::new(&format!(
         "
 services:
@@ -25,7 +25,7 @@ x-samestep: {{clients: [c], date: 2030-01-01, {settings}}}
 
 /// Returns the JSON report.
 #[track_caller]
-fn search(project: &Project, options: &str, code: i32, text: &str) -> Value {
+pub(crate) fn search(project: &Project, options: &str, code: i32, text: &str) -> Value {
     project.expect(&format!("test --shrink 0 --report r.json {options}"), code, text);
     serde_json::from_str(&project.read("r.json")).unwrap()
 }

@@ -51,7 +51,7 @@ async fn lead(context: SimContext, is_relative: bool) -> Outcome {
             } else {
                 Duration::from_millis(until).saturating_sub(wall(&context))
             };
-            context.state().publish(key.clone(), context.time().now() + left);
+            context.state().publish(key.clone(), context.time().simulation_time() + left);
             context.sleep(left).await;
         }
         let pause = Duration::from_millis(50 * (1 + context.number() as u64));

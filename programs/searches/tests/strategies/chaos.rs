@@ -39,7 +39,7 @@ fn a_majority_of_the_servers_always_runs() {
             let ticks = Rc::clone(&ticks);
             async move {
                 loop {
-                    ticks[node.number()].set(node.time().now());
+                    ticks[node.number()].set(node.time().simulation_time());
                     node.sleep(TICK).await;
                 }
             }
@@ -68,7 +68,7 @@ fn no_server_goes_down_after_faults_are_healed() {
         Attrition::default().crash(0).pause(0).every(TICK..2 * TICK).grace(100 * TICK..101 * TICK);
     search(4).run(|test| {
         let _server = test.node("server", 1, |node| async move {
-            assert!(node.time().now() <= Duration::from_secs(1), "the server boots late");
+            assert!(node.time().simulation_time() <= Duration::from_secs(1), "the server boots late");
             std::future::pending().await
         });
         test.client("user", |node| async move {

@@ -34,7 +34,7 @@ async fn watch_peers(node: SimContext, seen: Seen) -> Outcome {
     let socket = node.network().bind_udp(SocketAddr::new(node.my_ip(), 7)).await?;
     if node.last_down() == Some(Down::Graceful) {
         let mut order: Vec<(usize, Duration)> = node.state().get("restarts").unwrap_or_default();
-        order.push((node.number(), node.time().now()));
+        order.push((node.number(), node.time().simulation_time()));
         if let [.., (a, _), (b, _), (c, _)] = order[..]
             && (b, c) == ((a + 1) % 3, (a + 2) % 3)
         {

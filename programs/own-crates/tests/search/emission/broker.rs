@@ -28,7 +28,7 @@ pub(super) async fn serve(node: SimContext, shared: Rc<Shared>, window: u64) -> 
         let (relay, streams) = (Relay::new(term, options)?, BTreeMap::new());
         let mut broker = Broker { shared: &shared, outbox: &mut outbox, relay, streams, out: Vec::new() };
         let mut heartbeat = 0;
-        while node.time().now() > FAULTS || !one_in(400) {
+        while node.time().simulation_time() > FAULTS || !one_in(400) {
             let message = socket.receive().await;
             let now = u64::try_from(node.time().now().as_millis() / TICK.as_millis())?;
             if !one_in(3) {
