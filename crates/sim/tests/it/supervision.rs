@@ -91,7 +91,7 @@ fn a_killed_process_keeps_unsynced_data_and_stays_down_until_healing() {
     for kill in kills {
         let report = run_for(5, |test| {
             let server = test.node("server", 1, |node| async move {
-                assert!(node.boot() == 0 || node.time().now() >= 3 * SECOND);
+                assert!(node.boot() == 0 || node.time().simulation_time() >= 3 * SECOND);
                 write_or_expect(&node).await?;
                 node.state().publish("boot", node.boot());
                 pending().await
@@ -262,7 +262,11 @@ fn a_server_may_fail_until_the_system_has_started() {
     for (start, setup, seconds) in [(5, 0, 1), (5, 0, 30), (14, 0, 30), (40, 41, 1)] {
         assert_quiet(&run_for(seconds, |test| {
             let server = test.node("server", 1, move |node| async move {
-                if node.time().now() < SECOND * start { Err("no database".into()) } else { pending().await }
+                if node.time().simulation_time() < SECOND * start {
+                    Err("no database".into())
+                } else {
+                    pending().await
+                }
             });
             let _server = server.restarts(SECOND / 10);
             test.setup("setup", move |node| async move {
@@ -329,7 +333,7 @@ fn a_search_without_any_answer_fails_unless_no_client_waits_for_one() {
 fn broken_by_a_crash(recovers_at: Duration) -> CheckReport {
     run_for(4, |test| {
         let server = test.node("server", 1, move |node| async move {
-            if node.boot() > 0 && node.time().now() < recovers_at {
+            if node.boot() > 0 && node.time().simulation_time() < recovers_at {
                 Err("bad log".into())
             } else {
                 pending().await
@@ -352,7 +356,7 @@ fn the_outage_of_a_peer_explains_failures() {
         let _database = test.node("database", 1, |_| pending());
         let server = test.node("server", 1, |node| async move {
             node.sleep(SECOND / 10).await;
-            if (1..3).contains(&node.time().now().as_secs()) || node.boot() == 0 {
+            if (1..3).contains(&node.time().simulation_time().as_secs()) || node.boot() == 0 {
                 node.sleep(if node.boot() == 0 { SECOND } else { Duration::ZERO }).await;
                 return Err("no database".into());
             }

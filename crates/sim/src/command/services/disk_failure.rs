@@ -105,7 +105,7 @@ impl Operator {
             }
             (DiskFailure::Old, _) => {
                 let decider = self.decider(SITE + 1);
-                let rolling = roll_back(&decider, member, self.duration / 6, true, self.may_partition);
+                let rolling = roll_back(&decider, member, self.duration / 6, self.may_partition);
                 // The server can refuse its disk while its peers are still cut off.
                 race(rolling, self.repair_when_needed(plan, true)).await;
                 return Some(());

@@ -131,7 +131,8 @@ impl Network {
         if !state.is_owned {
             return;
         }
-        if !state.timeouts.is_peer_gone {
+        // Without partitions, the cause is another fault, which is logged already.
+        if !state.timeouts.is_peer_gone && kernel.allows(FaultFamily::Partition) {
             kernel.fault(FaultFamily::Partition, Some(state.node), || {
                 format!("connection {number} was closed by its keep-alive timeout")
             });

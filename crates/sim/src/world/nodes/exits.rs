@@ -7,6 +7,7 @@ use crate::failure::Failure;
 use crate::failure::known::entry_for;
 use crate::failure::record::Record;
 use crate::kernel::NodeId;
+use crate::kernel::fault_log::effects::Effect;
 use crate::kernel::refusals::Endpoint;
 use crate::kernel::time::SimTime;
 use crate::world::WorldState;
@@ -22,7 +23,9 @@ pub(crate) struct Waiting {
 impl WorldState {
     /// Whether no fault has acted so far.
     pub(crate) fn is_calm(&self) -> bool {
-        self.kernel.faults.cause_count() == 0
+        let faults = &self.kernel.faults;
+        faults.cause_count() == 0
+            && !self.nodes.iter().any(|(node, _)| faults.has_effect(node, Effect::OldDisk))
     }
 
     /// Judges the error of the server on `node`, which restarts. The system must have started. Returns whether the

@@ -99,8 +99,10 @@ fn each_strategy_that_applies_has_an_early_run_and_a_second_one() {
 fn a_default_search_with_calls_tries_each_kind_of_lasting_fault() {
     let mut schedule = schedule(SYSTEMS[1], 0);
     schedule.facts.seen.has_calls = true;
-    schedule.facts.parts.troubles =
-        Trouble::ALL.into_iter().filter(|it| *it != Trouble::NarrowLinks).collect();
+    schedule.facts.parts.troubles = Trouble::ALL
+        .into_iter()
+        .filter(|it| !matches!(it, Trouble::NarrowLinks | Trouble::SlowDns))
+        .collect();
     let runs = complete(schedule);
     let lasting = runs[..64].iter().map(assignment).filter(|it| it.strategy == Strategy::Lasting);
     let tried: Vec<_> = lasting.map(|it| Condition::of_variant(it.variant).unwrap().trouble).collect();

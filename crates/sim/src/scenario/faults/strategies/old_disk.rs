@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::kernel::NodeId;
+use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::fault_log::incident::Happened;
 use crate::net::Partition;
 use crate::random::choice::Chance;
@@ -10,7 +11,6 @@ use crate::scenario::faults::apply::{Fault, apply};
 use crate::scenario::faults::attrition::Limits;
 use crate::scenario::faults::decider::Decider;
 use crate::scenario::faults::driver::{Driver, Site};
-use crate::scenario::supervisor::GRACE;
 use crate::world::enter;
 
 /// The strategy of a Rust test. The operator of a Compose file calls [`roll_back`] itself.
@@ -18,8 +18,6 @@ use crate::world::enter;
 pub(crate) struct OldDisk {
     pub(crate) limits: Limits,
     pub(crate) target: NodeId,
-    /// Whether the server is killed, and not shut down.
-    pub(crate) kills: bool,
     pub(crate) may_partition: bool,
 }
 
@@ -29,8 +27,7 @@ impl OldDisk {
         let due = driver.decider(Site::Schedule).seeded(&(driver.duration / 16..driver.duration / 3))?;
         (driver.begins_fault(1, due).await? && self.limits.allows_outage(&driver.cluster, index))
             .then_some(())?;
-        roll_back(&driver.decider(Site::Outage), index, driver.duration / 6, self.kills, self.may_partition)
-            .await
+        roll_back(&driver.decider(Site::Outage), index, driver.duration / 6, self.may_partition).await
     }
 }
 
@@ -42,7 +39,6 @@ pub(crate) async fn roll_back(
     decider: &Decider<'_>,
     index: usize,
     time: Duration,
-    kills: bool,
     may_partition: bool,
 ) -> Option<()> {
     let cluster = decider.cluster();
@@ -64,11 +60,11 @@ pub(crate) async fn roll_back(
     let copy = enter(id, |core| core.disks.image(node));
     narrate(format!("the files of {name} are copied"));
     cut_off(lagging).await.filter(|()| !cluster.refuses_faults())?;
-    let stop = if kills { Fault::Kill(index) } else { Fault::ShutDown(&[index], GRACE) };
-    // Healing ends a shutdown with a boot.
-    let undo = apply(cluster, stop).await.filter(|_| !cluster.is_up(index))?;
+    // A restore must stop its server, even in a test without crashes.
+    let family = enter(id, |core| core.kernel.allows(FaultFamily::Crash)).then_some(FaultFamily::Crash);
+    cluster.end_process(index, family);
     enter(id, |core| core.disks.roll_back(&mut core.kernel, node, &copy));
     narrate(format!("the files of {name} are replaced with that copy"));
-    undo.now(cluster)?;
+    cluster.bring_up(index);
     cut_off(current).await
 }

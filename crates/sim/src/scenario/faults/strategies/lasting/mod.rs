@@ -150,6 +150,9 @@ impl Lasting {
         match self.condition.aim {
             Aim::Leader => Some(leader),
             Aim::Follower => Some(follower),
+            Aim::Return if !driver.with_state(|core| core.kernel.allows(FaultFamily::Partition))? => {
+                Some(follower)
+            }
             Aim::Return => {
                 let partition = Partition::Isolate(cluster.node(follower));
                 apply(cluster, Fault::Partition(&partition, None))
