@@ -7,9 +7,10 @@ use crate::project::Project;
 use crate::strategies::{project, search};
 
 /// Stores the boot id and the uptime, and sets `then_id`, `then`, `id` and `now`. The uptime is in hundredths of a second.
-const STAMPS: &str = r#"look() { read id </proc/sys/kernel/random/boot_id; now=$(cut -d ' ' -f 1 /proc/uptime | tr -d .); }
+const STAMPS: &str =
+    "look() { read id </proc/sys/kernel/random/boot_id; now=$(cut -d ' ' -f 1 /proc/uptime | tr -d .); }
 look; then_id=$id; then=$now; test -e stamp && read then_id then <stamp
-echo $id $now >new; sync new; mv new stamp; sync ."#;
+echo $id $now >new; sync new; mv new stamp; sync .";
 
 #[test]
 fn the_uptime_and_the_boot_id_survive_a_kill_and_restart_after_a_power_cut() {

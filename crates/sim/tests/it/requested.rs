@@ -88,7 +88,7 @@ fn lookups_take_seconds_or_fail_until_faults_end() {
 fn dial_with(limit: Duration, chaos: &Chaos) -> CheckReport {
     search(chaos, |test| {
         let _servers = test.node("server", 2, move |node| async move {
-            let (listener, tasks) = (node.listen(80).await?, node.task().clone());
+            let (listener, tasks) = (node.listen(80).await?, *node.task());
             drop(node.task().spawn("accept", async move {
                 while let Ok((stream, _)) = listener.accept().await {
                     drop(tasks.spawn("read", async move {

@@ -167,7 +167,7 @@ fn search(seeds: usize, configure: impl Fn(&mut Test) + Sync) -> CheckReport {
 async fn serve(node: SimContext) -> Result {
     let (listener, socket) =
         (node.listen(80).await?, node.network().bind_udp((node.my_ip(), 80).into()).await?);
-    let tasks = node.task().clone();
+    let tasks = *node.task();
     drop(node.task().spawn("accept", async move {
         while let Ok((stream, _)) = listener.accept().await {
             drop(

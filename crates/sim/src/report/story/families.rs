@@ -53,8 +53,9 @@ fn entry(faults: &[Fault<'_>], names: &Names<'_>) -> Entry {
         format!("the {which}{on}: {}", detail(fault, names))
     };
     let details = match (kind, first.family) {
-        (Kind::Fault, _) => vec![example("first", first), example("last", last)],
-        (_, FaultFamily::ClockDrift) => vec![example("first", first), example("last", last)],
+        (Kind::Fault, _) | (_, FaultFamily::ClockDrift) => {
+            vec![example("first", first), example("last", last)]
+        }
         _ => Vec::new(),
     };
     Entry { until: Some(last.time), details, ..Entry::new(start, kind, nodes, text) }

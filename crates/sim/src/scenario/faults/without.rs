@@ -1,12 +1,22 @@
-//! Removes the families that [`Chaos::without`](crate::Chaos::without) names from the settings of a run.
+//! The ways to leave out faults: a limit on power cuts, and [`Chaos::without`](crate::Chaos::without).
 //!
-//! The swarm draws none of them, but the test's own settings can contain them. A fault without a setting asks
+//! The swarm draws none of the families that the latter names, but the test's own settings can contain them. A fault without a setting asks
 //! [`Kernel::allows`](crate::kernel::Kernel::allows) where it is injected, and a strategy asks `Chaos::allows`.
 
 use std::time::Duration;
 
 use super::plan::Faults;
 use crate::kernel::fault_log::FaultFamily;
+use crate::scenario::Test;
+
+impl Test {
+    /// Limits the power cuts of each run. Default: no limit. One power cut can hit several servers. Later crashes kill only
+    /// the process, which loses no written data. With 0, a test checks an application, and not the durability of its store.
+    pub fn limit_power_cuts(&mut self, count: u32) {
+        self.describe(&("power cuts", count));
+        self.power_cuts_max = Some(count);
+    }
+}
 
 impl Faults {
     /// The match is exhaustive, so that a new family must say how it is disabled.
