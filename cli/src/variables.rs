@@ -27,15 +27,12 @@ pub(crate) fn changes(record: &Value, variables: &Variables) -> Vec<String> {
     variables.iter().filter_map(describe).collect()
 }
 
-/// A fingerprint would single out a short password in a dictionary, so the record says only that it is set.
+/// The record has no hash of a value that may be a secret, and says only that its variable is set.
 fn recorded(value: Option<&str>) -> Value {
-    let is_guessable = value.is_some_and(|it| it.len() < GUESSABLE_BYTES && mask(it) != it);
-    if is_guessable { true.into() } else { fingerprint(value) }
+    if value.is_some_and(|it| mask(it) != it) { true.into() } else { fingerprint(value) }
 }
 
-/// The low half of the CRC-32. A value may be a secret, and 16 bits do not identify a long one.
+/// The low half of the CRC-32.
 fn fingerprint(value: Option<&str>) -> Value {
     value.map(|value| crc32fast::hash(value.as_bytes()) & 0xffff).into()
 }
-
-const GUESSABLE_BYTES: usize = 12;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use samestep_guest::service::{REFUSED_CALL, UNRECORDED};
-use samestep_sim::crash::{Action, FileState, Scope, Step, Walk};
+use samestep_sim::crash::{Action, Area, FileState, Scope, Step, Walk};
 
 use super::calls;
 use super::next_run::NextRuns;
@@ -22,7 +22,7 @@ use crate::subject::machine::Machine;
 use crate::subject::{Subject, require_program};
 use crate::terminal::note;
 
-/// Entries of the directory, by their paths on the disk. Those that a run has never touched are left out.
+/// Entries of the [area](Machine::area), by their paths on the disk. Those that a run has never touched are left out.
 pub(super) type Files = BTreeMap<PathBuf, FileState>;
 
 pub(super) struct Baseline {
@@ -68,7 +68,7 @@ impl Baseline {
             check.warnings.retain(|key, _| !end.run.warnings.contains_key(key));
             require_success(check, "the check", "after the run without any fault")?;
         }
-        let [old, new] = [&end.run.recording.before, &end.disk].map(|disk| disk.files(node.subject.top()));
+        let [old, new] = [&end.run.recording.before, &end.disk].map(|disk| disk.files(&node.machine.area));
         let steps = &end.run.recording.steps;
         let mut compared: Vec<PathBuf> = old.keys().filter(|path| new.contains_key(*path)).cloned().collect();
         if check.is_none() {
@@ -145,20 +145,35 @@ impl Baseline {
         &self.node.subject
     }
 
+    /// The paths whose files meet faults, and are judged.
+    pub(super) fn area(&self) -> &Area {
+        &self.node.machine.area
+    }
+
+    pub(super) fn is_in_directory(&self, path: &Path) -> bool {
+        path.starts_with(self.subject().top())
+    }
+
+    /// Whether a file is in the user's directory for caches.
+    pub(super) fn is_cache(&self, path: &Path) -> bool {
+        !self.is_in_directory(path)
+            && self.node.machine.caches.as_ref().is_some_and(|it| path.starts_with(it))
+    }
+
     pub(super) fn steps(&self) -> &[Step] {
         &self.end.run.recording.steps
     }
 
-    /// Without a check, it also has the scopes [`COMPARED`] and [`DIRECTORY`]. The existing files come first, because saved
+    /// Without a check, it also has the scopes [`COMPARED`] and [`AREA`]. The existing files come first, because saved
     /// failures have the indices of their plans.
     pub(super) fn walk(&self) -> Walk<'_> {
-        let (recording, directory) = (&self.end.run.recording, Scope::Below(self.subject().top().to_owned()));
+        let (recording, area) = (&self.end.run.recording, Scope::Within(self.area().clone()));
         if self.subject().check.is_some() {
-            return Walk::new(recording, directory);
+            return Walk::new(recording, area);
         }
         Walk::new(recording, Scope::Paths(self.existing_files()))
             .and(Scope::Paths(self.compared.clone()))
-            .and(directory)
+            .and(area)
     }
 
     fn existing_files(&self) -> Vec<PathBuf> {
@@ -174,7 +189,7 @@ impl Baseline {
         Ok(node.run_command(space, self.end.run.duration() + PATIENCE)?.into_aftermath())
     }
 
-    /// The files outside of the directory to which the command gives other contents. Sockets and empty locks have none.
+    /// The files outside of the area to which the command gives other contents. Sockets and empty locks have none.
     pub(super) fn written_outside(&self) -> BTreeSet<&Path> {
         let writes = |step: &&Step| match step.action {
             Action::Write { .. }
@@ -187,26 +202,24 @@ impl Baseline {
             }
             _ => false,
         };
-        let outside = self.steps().iter().filter(|step| !step.path.starts_with(self.subject().top()));
+        let outside = self.steps().iter().filter(|step| !self.area().contains(&step.path));
         outside.filter(writes).map(|step| &*step.path).collect()
     }
 
-    /// Whether the command prints nothing before its last change in the directory, as if its output were buffered.
+    /// Whether the command prints nothing before its last change in the area, as if its output were buffered.
     pub(super) fn prints_only_at_the_end(&self) -> bool {
-        let last = self
-            .steps()
-            .iter()
-            .rfind(|step| calls::is_change(step) && step.path.starts_with(self.subject().top()));
+        let last =
+            self.steps().iter().rfind(|step| calls::is_change(step) && self.area().contains(&step.path));
         last.is_some_and(|step| step.output[0] == 0)
     }
 
-    /// The paths at which the command changes something, in the directory or outside of it.
+    /// The paths at which the command changes something, in the area or outside of it.
     pub(super) fn changed_paths(&self, is_inside: bool) -> BTreeSet<&Path> {
         let paths = self.steps().iter().filter(|step| calls::is_change(step)).flat_map(calls::paths);
-        paths.filter(|path| path.starts_with(self.subject().top()) == is_inside).collect()
+        paths.filter(|path| self.area().contains(path) == is_inside).collect()
     }
 
-    /// The compared files whose contents the command writes. A new name for an existing file is none of them.
+    /// The compared files whose contents the command writes. A cache is none of them, nor is a new name for an existing file.
     pub(super) fn saved_files(&self) -> BTreeSet<&Path> {
         let writes = self.steps().iter().filter(|step| {
             calls::is_change(step) && !matches!(step.action, Action::SetPermissions | Action::SetTime)
@@ -216,14 +229,19 @@ impl Baseline {
         let is_saved = |path: &&PathBuf| {
             self.old.get(*path).map_or(has_data, |old| *old != self.new[*path] || written.contains(path))
         };
-        self.compared.iter().filter(is_saved).map(PathBuf::as_path).collect()
+        self.compared
+            .iter()
+            .filter(|path| !self.is_cache(path))
+            .filter(is_saved)
+            .map(PathBuf::as_path)
+            .collect()
     }
 
-    /// The files that exist only before or only after, and are not compared.
+    /// The files that exist only before or only after, and are neither compared nor caches.
     pub(super) fn uncompared_files(&self) -> BTreeSet<&Path> {
         let files = self.old.iter().chain(&self.new).filter(|(_, state)| **state != FileState::Directory);
         files
-            .filter(|(path, _)| self.compared.binary_search(path).is_err())
+            .filter(|(path, _)| self.compared.binary_search(path).is_err() && !self.is_cache(path))
             .map(|(path, _)| &**path)
             .collect()
     }
@@ -239,7 +257,7 @@ impl Baseline {
             }
         }
         let files = files.into_iter().map(|index| &*self.compared[index]);
-        files.filter(|path| self.old.contains_key(*path)).collect()
+        files.filter(|path| self.old.contains_key(*path) && !self.is_cache(path)).collect()
     }
 }
 
@@ -286,6 +304,6 @@ fn require_success(run: &Run, program: &str, when: &str) -> Result<()> {
 
 /// The indices of two scopes of [`Baseline::walk`].
 pub(super) const COMPARED: usize = 1;
-pub(super) const DIRECTORY: usize = 2;
+pub(super) const AREA: usize = 2;
 /// The exit code of a shell that has not found a program.
 const NOT_FOUND: i32 = 127;

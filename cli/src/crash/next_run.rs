@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use samestep_guest::service::MARKS;
-use samestep_sim::crash::{Action, FileState, Footprint, Snapshot};
+use samestep_sim::crash::{Action, Area, FileState, Footprint, Recording, Snapshot};
 
 use super::calls;
 use super::node::{NoVerdict, Node, Run, Symptom};
@@ -20,6 +20,10 @@ pub(super) struct NextRun {
     pub(super) symptom: Option<Symptom>,
     /// The files of the machine that were not on its disk, and whose earlier contents it changes or removes.
     pub(super) overwritten: BTreeSet<PathBuf>,
+    /// The existing files to which it only appends.
+    pub(super) appended: BTreeSet<PathBuf>,
+    /// For those and for its new files, a hash of the bytes that it adds.
+    pub(super) additions: BTreeMap<PathBuf, u32>,
     /// The entries that it has looked at, as it leaves them.
     files: BTreeMap<PathBuf, FileState>,
     /// The files that it changes through a mapping. A node reads all pages of those, so their reads prove nothing.
@@ -42,14 +46,14 @@ impl NextRuns {
         first: &Run,
         disk: &Arc<Snapshot>,
     ) -> Result<Arc<NextRun>, NoVerdict> {
-        let copies: Vec<PathBuf> = disk.paths(MARKS.as_ref()).collect();
+        let copies: Vec<PathBuf> = disk.paths(&Area::below(MARKS.as_ref())).collect();
         if let Some(known) = self.recall(disk, &copies) {
             return Ok(known);
         }
         let run = node.run_again(disk, first)?;
         let symptom = Symptom::of(&run, first.streams());
         let recording = run.recording;
-        let mut files = recording.after.files(node.subject.top());
+        let mut files = recording.after.files(&node.machine.area);
         files.retain(|path, _| recording.footprint.may_show(path));
         let stores =
             recording.steps.iter().filter(|it| matches!(it.action, Action::Write { is_mapped: true, .. }));
@@ -60,7 +64,14 @@ impl NextRuns {
                 && !appended.contains(path)
                 && ![FileState::Directory, recording.after.file(path)].contains(&recording.before.file(path))
         };
-        let overwritten = recording.before.paths(node.subject.top()).filter(is_overwritten).collect();
+        let overwritten = recording.before.paths(&node.machine.area).filter(is_overwritten).collect();
+        let addition = |path: &PathBuf| {
+            let [before, after] =
+                [&recording.before, &recording.after].map(|it| it.bytes(path, Recording::BYTES_MAX));
+            (path.clone(), crc32fast::hash(after.get(before.len()..).unwrap_or_default()))
+        };
+        let has_grown = |path: &&PathBuf| appended.contains(*path) || !recording.before.contains(path);
+        let additions = files.keys().filter(has_grown).map(addition).collect();
         let digest = disk.digests([&recording.footprint])[0];
 
         let mut groups = self.lock();
@@ -71,6 +82,8 @@ impl NextRuns {
             footprint: Arc::clone(&group.footprint),
             symptom,
             overwritten,
+            appended,
+            additions,
             files,
             mapped,
         });

@@ -232,7 +232,7 @@ impl Node {
     }
 
     fn shell(&self, script: &str, process_id_offset: u32) -> Program {
-        let Machine { binds, variables, user_id, hard_links } = &*self.machine;
+        let Machine { binds, variables, user_id, hard_links, .. } = &*self.machine;
         let mount = |target: &PathBuf| Mount {
             target: target.clone(),
             remote: None,

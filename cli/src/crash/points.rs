@@ -76,7 +76,7 @@ pub(super) fn rounds(baseline: &Baseline, faults: &[Fault]) -> Vec<Vec<Point>> {
 
 fn find(baseline: &Baseline, faults: &[Fault]) -> Vec<Point> {
     let (steps, subject) = (baseline.steps(), baseline.subject());
-    let is_inside = |step: &Step| calls::paths(step).any(|path| path.starts_with(subject.top()));
+    let is_inside = |step: &Step| calls::paths(step).any(|path| baseline.area().contains(path));
     // A file outside can be the source of a later change.
     let last_inside = steps.iter().rposition(is_inside).unwrap_or(0);
     let (mut points, mut used_blocks) = (Vec::new(), 0);
@@ -182,11 +182,7 @@ impl Losses {
     /// The walk must be that of their pass, and must have reached `step`.
     pub(super) fn plans(self, baseline: &Baseline, walk: &mut Walk<'_>, step: usize) -> Vec<Plan> {
         let reach = baseline.end.run.recording.reach(step, self != Self::Near).unwrap_or(Reach::RECENT);
-        if self == Self::Posix {
-            walk.directory_plans(baseline.subject().top(), reach)
-        } else {
-            walk.plans(reach)
-        }
+        if self == Self::Posix { walk.directory_plans(baseline.area(), reach) } else { walk.plans(reach) }
     }
 
     /// As in a replay line.

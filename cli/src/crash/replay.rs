@@ -40,13 +40,18 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
             format!("a later release of Samestep saved {}: upgrade to replay it", failure.display()).into()
         );
     }
-    let (subject, crash) = Subject::of_record(&record, failure)?
+    let (subject, crash) = Subject::of_record(&record, failure)
         .zip(saved["replay"].as_str().and_then(Crash::parse))
         .ok_or_else(|| {
             format!("{} is corrupt: run `samestep crash` again", failure.join(RECORD).display())
         })?;
 
-    let baseline = Baseline::run(subject)?;
+    subject.warn_of_placeholders();
+    let advice = subject.error_of_placeholders();
+    let baseline = Baseline::run(subject).map_err(|error| match advice {
+        Some(advice) => format!("{error}\n{advice}").into(),
+        None => error,
+    })?;
     let (crash, change) = saved::locate(&baseline, saved, crash);
     if let Some(change) = change {
         note(&format!(
@@ -96,7 +101,7 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8> {
         }
     }
     print(&text);
-    Ok(verdict.conclude())
+    Ok(baseline.subject().qualify(verdict, "crash").conclude())
 }
 
 /// Prints the system calls of the command until the crash, or those of the check.

@@ -112,8 +112,7 @@ impl<'a> Scene<'a> {
             return BTreeSet::new();
         }
         let disks = [&self.aftermath.disk, &self.intact];
-        let mut paths: BTreeSet<_> =
-            disks.iter().flat_map(|disk| disk.paths(self.baseline.subject().top())).collect();
+        let mut paths: BTreeSet<_> = disks.iter().flat_map(|disk| disk.paths(self.baseline.area())).collect();
         paths.retain(|path| {
             disks[0].attributes(path) != disks[1].attributes(path) || self.has_lost_contents(path)
         });
@@ -144,15 +143,15 @@ impl<'a> Scene<'a> {
             }
         };
         let published = baseline.compared.iter().filter(|path| !baseline.old.contains_key(*path)).cloned();
-        run.recording.before.paths(baseline.subject().top()).chain(published).filter(is_wrong).collect()
+        run.recording.before.paths(baseline.area()).chain(published).filter(is_wrong).collect()
     }
 
     /// The entries that the check may have noticed, and that are lost or not as after the run without faults. The most
     /// likely one is first.
     pub(super) fn suspects(&self, rejection: &Rejection) -> Vec<PathBuf> {
         let Self { baseline, aftermath: Aftermath { disk, run, .. }, .. } = self;
-        let (top, losses, failed) = (baseline.subject().top(), self.losses(), self.failed_file());
-        let mut all: BTreeSet<_> = disk.paths(top).chain(run.recording.before.paths(top)).collect();
+        let (area, losses, failed) = (baseline.area(), self.losses(), self.failed_file());
+        let mut all: BTreeSet<_> = disk.paths(area).chain(run.recording.before.paths(area)).collect();
         all.extend(baseline.new.keys().chain(&losses).cloned());
         let changes = run.recording.steps[..=self.step].iter().filter(|step| calls::is_change(step));
         let last_changes: BTreeMap<_, _> = changes.map(|step| (step.path.as_os_str(), step.time)).collect();

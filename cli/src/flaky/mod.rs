@@ -9,6 +9,7 @@ mod build;
 mod cargo;
 mod extent;
 mod go;
+mod regressions;
 mod replay;
 mod setup;
 
@@ -65,7 +66,7 @@ fn search_all(args: &FlakyArgs, output: PathBuf, empty: &Report) -> Result<Repor
         let time = time_left.map(|time| time / u32::try_from(build.programs.len() - index).unwrap_or(1));
         let options = SearchArgs { fail_fast: true, time, ..args.search.clone() };
         let extent = Extent::of(program);
-        let result = search_one(&setup, (&build, program), &extent, &options, &directory, empty);
+        let result = search_one(&setup, program, &extent, &options, &directory, empty);
         tests = tests.into_iter().chain(extent.counts()).reduce(Counts::plus);
         match result {
             Err(error) if error.is::<NoTest>() => {
@@ -123,7 +124,7 @@ fn unsearched(programs: &[Program]) -> Option<Note> {
 
 fn search_one(
     setup: &Setup,
-    (build, program): (&Build, &Program),
+    program: &Program,
     extent: &Extent,
     args: &SearchArgs,
     directory: &Path,
@@ -159,10 +160,12 @@ fn search_one(
         if is_empty || program.only_lists() { Err(NoTest { failure }.into()) } else { Ok(()) }
     };
     let output = setup.output(program, directory.to_owned())?;
+    let (regressions, other_regressions) = regressions::select(&setup.subject, program);
     let target = Target {
         project,
         output,
-        regressions: setup.regressions(build, program)?,
+        regressions,
+        other_regressions,
         listener: extent.listener(),
         begin,
         notes: Vec::new(),

@@ -27,6 +27,7 @@ pub(crate) fn replay(mut args: ReplayArgs) -> Result<u8> {
     }
     samestep_guest::check_support()?;
     let (mut setup, id) = Setup::of_failure(args.failure.as_ref(), !args.serve_gdb)?;
+    setup.subject.warn_of_placeholders();
     setup.delay = args.delay.unwrap_or(setup.delay);
     let build = Build::of(&setup.subject, setup.timeout)?;
     let programs: Vec<Program> = build.fitting(&id).into_iter().cloned().collect();
@@ -37,7 +38,7 @@ pub(crate) fn replay(mut args: ReplayArgs) -> Result<u8> {
     let _kept = (args.gdb.is_none() || args.serve_gdb).then_some(build);
     let nodes: Vec<_> = [&mut args.gdb, &mut args.strace, &mut args.exec].into_iter().flatten().collect();
     if nodes.is_empty() {
-        return Ok(judge(&setup, &programs, &args)?.conclude());
+        return Ok(setup.subject.qualify(judge(&setup, &programs, &args)?, "flaky").conclude());
     }
     for node in nodes {
         LoneCommand::NODE.clone_into(node);
@@ -58,6 +59,9 @@ fn judge(setup: &Setup, programs: &[Program], args: &ReplayArgs) -> Result<Verdi
         }
         let (extent, project) = (Extent::of(program), setup.project(program)?);
         let duration = time_without_faults(extent.listener(), &|test| project.define(test));
+        if let Some(error) = setup.subject.error_of_placeholders().filter(|_| duration.is_none()) {
+            return Err(error.into());
+        }
         let counts = duration.and(extent.counts());
         // A test that is now skipped, or has another name, would pass each run.
         let verdict = match counts.map(|it| (setup.comparable(it), it)) {

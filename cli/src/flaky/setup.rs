@@ -1,18 +1,18 @@
 //! The settings of a search, the project that follows from them, and the record from which a replay gets them again.
 
 use std::collections::BTreeMap;
+use std::env;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{env, fs};
 
 use samestep_compose::{Counts, LoneCommand, Project};
 use samestep_guest::service::Bind;
-use samestep_secrets::Masked;
 use samestep_sim::command::{Note, NoteKind, Output, replace_file};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::build::{Build, Program};
+use super::build::Program;
+use super::regressions::REGRESSIONS;
 use crate::args::FlakyArgs;
 use crate::files::{RECORD, create_for_failures, read_json, record_text};
 use crate::subject::machine::Machine;
@@ -88,7 +88,7 @@ impl Setup {
             print_changes(record.variables);
         }
         let setup = Self {
-            subject: Subject::of_record(&record.subject, failure)?.ok_or_else(corrupt)?,
+            subject: Subject::of_record(&record.subject, failure).ok_or_else(corrupt)?,
             tests: record.tests,
             duration: record.duration_millis.map(Duration::from_millis),
             omits_empty_files: record.omits_empty_files,
@@ -125,7 +125,7 @@ impl Setup {
     pub(super) fn project(&self, program: &Program) -> Result<Project> {
         let mut subject = self.subject.clone();
         subject.shares.extend_from_slice(&program.shares);
-        let Machine { mut binds, variables, user_id, hard_links } = Machine::new(&subject)?;
+        let Machine { mut binds, variables, user_id, hard_links, .. } = Machine::new(&subject)?;
         let texts = variables
             .into_iter()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
@@ -169,35 +169,6 @@ impl Setup {
         let text = record_text(&json!({ "version": 1, "flaky": record }));
         let subject = self.subject.identity("flaky")? + &program.id;
         Ok(Output { directory, subject, replayer: String::new(), files: vec![(RECORD.to_owned(), text)] })
-    }
-
-    /// Each command has a file of its own, because a replay line means nothing to another test.
-    ///
-    /// The name does not depend on a secret, whose hash would help to guess it, and whose value changes. A file with
-    /// such a name is renamed. A file with a binary's former id stays in use. If that id fits several binaries, each
-    /// gets a copy of its lines.
-    pub(super) fn regressions(&self, build: &Build, program: &Program) -> Result<PathBuf> {
-        let command = self.subject.command_without_secrets()?;
-        let stem: String = program.name.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
-        let path = |id: &str| {
-            let [own, with_secrets] = [&command, &self.subject.command].map(|command| {
-                let hash = crc32fast::hash(format!("{command} {id}").as_bytes());
-                Path::new(REGRESSIONS).join(format!("flaky/{stem}-{hash:08x}.txt"))
-            });
-            let is_stuck = !own.exists() && with_secrets.exists() && fs::rename(&with_secrets, &own).is_err();
-            if is_stuck { with_secrets } else { own }
-        };
-        let own = path(&program.id);
-        let former: Vec<PathBuf> =
-            build.fitting(&program.former_id).iter().map(|it| path(&it.former_id)).collect();
-        let texts: Vec<String> =
-            former.iter().filter_map(|it| samestep_sim::command::read_text(it).ok()).collect();
-        Ok(match &former[..] {
-            _ if own.exists() || texts.is_empty() => own,
-            [only] => only.clone(),
-            _ if replace_file(&own, &Masked::record(texts.join("\n"))).is_ok() => own,
-            _ => path(&program.former_id),
-        })
     }
 
     /// The way to give the test a server, if it has found none at these `ports`.
@@ -267,6 +238,5 @@ fn is_of_terminal(name: &str) -> bool {
 
 const FORMAT: u32 = 1;
 const GROWTH_MAX: Duration = Duration::from_secs(3600);
-const REGRESSIONS: &str = "sim-regressions";
 const CHANGES_MAX: usize = 3;
 const PORTS_MAX: usize = 4;

@@ -120,6 +120,9 @@ fn default_regressions(inputs: &[Input]) -> PathBuf {
     let project = path.ancestors().nth(2).filter(|it| {
         it.is_dir() && it.components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir))
     });
+    if path.parent().is_some_and(|it| it.ends_with(OF_FLAKY)) {
+        return Path::new(OF_FLAKY).join(name);
+    }
     project.unwrap_or(Path::new("")).join("sim-regressions").join(name)
 }
 
@@ -137,4 +140,5 @@ fn save_regressions(merged: &mut Report, path: &Path) {
     }
 }
 
+const OF_FLAKY: &str = "sim-regressions/flaky";
 const BYTES_MAX: u64 = 512 << 20;

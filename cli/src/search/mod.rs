@@ -23,6 +23,8 @@ pub(crate) struct Target<'a> {
     pub(crate) project: &'a Project,
     pub(crate) output: Output,
     pub(crate) regressions: PathBuf,
+    /// See [`Search::other_regressions`].
+    pub(crate) other_regressions: Vec<PathBuf>,
     /// Gets the output of the run without faults.
     pub(crate) listener: Listener,
     /// Follows that run. An error ends the search.
@@ -96,6 +98,7 @@ fn search_files(args: &SearchArgs, files: &Files, empty: &Report) -> Result<Repo
         project,
         output,
         regressions: files.regressions(),
+        other_regressions: Vec::new(),
         listener: startup_log.listener(),
         begin: &|_| Ok(()),
         notes: files.orphaned_regressions(),
@@ -109,7 +112,7 @@ fn search_files(args: &SearchArgs, files: &Files, empty: &Report) -> Result<Repo
 
 /// Saves the reports after each find. `empty` is from [`SearchArgs::empty_report`].
 pub(crate) fn search(args: &SearchArgs, target: Target<'_>, empty: &Report) -> Result<Report> {
-    let Target { project, output, regressions, listener, begin, notes } = target;
+    let Target { project, output, regressions, other_regressions, listener, begin, notes } = target;
     let runs = args.own_runs();
     let search = Search {
         name: project.name().to_owned(),
@@ -118,6 +121,7 @@ pub(crate) fn search(args: &SearchArgs, target: Target<'_>, empty: &Report) -> R
         shard: args.shard.unwrap_or((1, 1)),
         jobs: args.jobs.map(NonZeroUsize::get),
         regressions: regressions.clone(),
+        other_regressions,
         shrink_budget: args.shrink,
         stops_at_first_failure: args.fail_fast,
         has_short_runs: project.has_short_runs(),

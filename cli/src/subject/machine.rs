@@ -12,6 +12,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use samestep_guest::service::Bind;
+use samestep_sim::crash::Area;
 
 use super::Subject;
 use crate::Result;
@@ -21,6 +22,11 @@ pub(crate) struct Machine {
     pub(crate) variables: BTreeMap<OsString, OsString>,
     pub(crate) user_id: u32,
     pub(crate) hard_links: HardLinks,
+    /// The paths of the disk whose files must survive a crash.
+    pub(crate) area: Area,
+    /// The user's directory for caches, as a path of the disk. The XDG Base Directory Specification declares its files
+    /// dispensable.
+    pub(crate) caches: Option<PathBuf>,
 }
 
 /// For each file with several names in the directory, their absolute paths in order.
@@ -46,6 +52,8 @@ impl Machine {
             variables: variables(subject),
             user_id: fs::metadata("/proc/self")?.uid(),
             hard_links,
+            area: area(subject),
+            caches: cache_directory().filter(|it| !directory.starts_with(it)).map(|it| on_disk(&it)),
         };
         machine.binds.insert(directory.clone(), Bind::Own(directory.clone()));
         for share in &subject.shares {
@@ -183,6 +191,31 @@ impl Machine {
     }
 }
 
+/// All of the disk except the temporary directories. A temporary directory can contain the user's own directories.
+fn area(subject: &Subject) -> Area {
+    if subject.format < 4 {
+        return Area::below(subject.top());
+    }
+    let homes = HOMES.iter().filter_map(env::var_os).map(PathBuf::from);
+    let own = homes.chain(subject.shares.iter().cloned()).chain(["/".into()]).map(|it| (it, true));
+    let runtime = env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
+    let volatile = temporary_directories().into_iter().chain(runtime).chain(OF_SIMULATOR.map(PathBuf::from));
+    // A later entry for the same path replaces an earlier one.
+    let trees = own.chain(volatile.map(|it| (it, false))).chain([(subject.directory.clone(), true)]);
+    let trees = trees.filter(|(path, _)| path.is_absolute()).map(|(path, is_in)| (on_disk(&path), is_in));
+    Area { trees: trees.filter(|(path, is_in)| *is_in || !path.starts_with(subject.top())).collect() }
+}
+
+fn cache_directory() -> Option<PathBuf> {
+    let declared = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|it| it.is_absolute());
+    declared.or_else(|| Some(Path::new(&env::var_os("HOME")?).join(".cache")))
+}
+
+/// An absolute path of the machine in the form of the disk's.
+fn on_disk(path: &Path) -> PathBuf {
+    super::resolved(path).as_deref().unwrap_or(path).iter().skip(1).collect()
+}
+
 /// The mount points that separate `directory` from the temporary directories, the home directory and the `shares`.
 pub(super) fn mount_points(directory: &Path, shares: &[PathBuf]) -> Vec<PathBuf> {
     let device = |path: &Path| path.metadata().map(|it| it.dev()).ok();
@@ -238,8 +271,12 @@ fn variables(subject: &Subject) -> BTreeMap<OsString, OsString> {
     // Otherwise most points of a Python program would be those of its cache.
     variables.entry("PYTHONDONTWRITEBYTECODE".into()).or_insert_with(|| "1".into());
     // Otherwise a printed confirmation would reach the check later than it reaches a terminal.
-    if subject.unbuffers_python {
+    if subject.format >= 2 {
         variables.entry("PYTHONUNBUFFERED".into()).or_insert_with(|| "1".into());
+    }
+    // That cache is in the temporary directory, which is empty in each run. So each run would fill it, and none would read it.
+    if subject.format >= 4 && !variables.contains_key(&OsString::from("NODE_COMPILE_CACHE")) {
+        variables.entry("NODE_DISABLE_COMPILE_CACHE".into()).or_insert_with(|| "1".into());
     }
     variables
 }
@@ -279,7 +316,7 @@ fn scan(subject: &Subject) -> Result<(Vec<PathBuf>, HardLinks)> {
 
 const SYSTEM: [&str; 9] = ["/bin", "/etc", "/lib", "/lib64", "/nix", "/opt", "/sbin", "/snap", "/usr"];
 /// Variables with the paths of settings, libraries and toolchains.
-const LOCATIONS: [&str; 13] = [
+const LOCATIONS: [&str; 15] = [
     "HOME",
     "CARGO_HOME",
     "CLASSPATH",
@@ -293,7 +330,13 @@ const LOCATIONS: [&str; 13] = [
     "RUSTUP_HOME",
     "VIRTUAL_ENV",
     "XDG_CONFIG_HOME",
+    "XDG_DATA_HOME",
+    "XDG_STATE_HOME",
 ];
+/// Variables with the directories in which tools keep their state.
+const HOMES: [&str; 5] = ["HOME", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME"];
+/// The simulator keeps its own files in these directories of the disk.
+const OF_SIMULATOR: [&str; 2] = ["/proc", "/.samestep"];
 const LOCAL_TOOLS: [&str; 3] = [".venv/bin", "venv/bin", "node_modules/.bin"];
 const ENTRIES_MAX: u32 = 500_000;
 const GIB_MAX: u64 = 100;

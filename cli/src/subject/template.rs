@@ -2,15 +2,17 @@
 //! a replay fills in its own values.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use samestep_secrets::{Names, add_value, mask, masked_values};
+use samestep_secrets::{Names, add_value, mask, masked_values, observe_launch};
 use serde_json::{Value, json};
-
-use crate::Result;
 
 /// A text has one character for each byte of a value, or for each of its characters.
 pub(super) type Encoding = fn(&str) -> String;
+
+/// The variables that templates have named, each with whether it is set.
+pub(crate) type Filled = BTreeMap<String, bool>;
 
 /// Returns `text`, or a list of its parts in which `{"variable": NAME}` replaces each secret of `names`. The relative
 /// paths in `text` begin in `directory`.
@@ -26,23 +28,27 @@ pub(super) fn of(text: &str, names: &Names, directory: &Path, encode: Encoding) 
     if secrets.is_empty() { text.into() } else { parts(text, &secrets).into() }
 }
 
-/// The text of a result of [`of`], with the values of `variables`. `None` if `template` is none.
+/// The text of a result of [`of`], with the values of `variables`. `None` if `template` is none. A variable that is not set
+/// gets a placeholder, which suffices if the command only passes the value on.
 pub(super) fn fill(
     template: &Value,
     variables: &[(String, String)],
     encode: Encoding,
-) -> Result<Option<String>> {
-    Ok(match template {
+    filled: &mut Filled,
+) -> Option<String> {
+    match template {
         Value::String(text) => Some(text.clone()),
-        Value::Array(parts) => {
-            parts.iter().map(|part| fill(part, variables, encode)).collect::<Result<_>>()?
+        Value::Array(parts) => parts.iter().map(|part| fill(part, variables, encode, filled)).collect(),
+        _ => {
+            let name = template["variable"].as_str()?;
+            let value = value_of(name, variables);
+            filled.insert(name.to_owned(), value.is_some());
+            let value = value.unwrap_or_else(|| format!("unset-{}", name.to_ascii_lowercase()));
+            // The failure has its saved cause only if this value is masked, as the saved one was.
+            observe_launch(&[], &[format!("{name}={value}")]);
+            Some(encode(&value))
         }
-        _ => template["variable"]
-            .as_str()
-            .map(|name| value_of(name, variables))
-            .transpose()?
-            .map(|it| encode(&it)),
-    })
+    }
 }
 
 /// Whether the bytes from `start` to `end` are in an existing path, which a clone of the project shows anyway.
@@ -60,13 +66,10 @@ fn parts(text: &str, secrets: &[(String, &String)]) -> Vec<Value> {
 }
 
 /// The value of a variable, or of a password within one.
-fn value_of(wanted: &str, variables: &[(String, String)]) -> Result<String> {
-    let found = variables.iter().find_map(|(name, value)| {
+fn value_of(wanted: &str, variables: &[(String, String)]) -> Option<String> {
+    variables.iter().find_map(|(name, value)| {
         let mut names = Names::new();
         add_value(&mut names, name, value);
         names.into_iter().find_map(|(value, name)| (name == wanted).then_some(value))
-    });
-    Ok(found.ok_or_else(|| {
-        format!("the saved command needs the value of {wanted}, which is a secret: set that variable as in the search")
-    })?)
+    })
 }

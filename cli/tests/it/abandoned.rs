@@ -96,7 +96,7 @@ fn a_killed_search_has_saved_the_failure_that_it_announced() {
     let mut search = start(&project, "test --time 10h --seed 1 --report r.json", " failed: ");
     search.kill().unwrap();
     search.wait().unwrap();
-    assert!(project.read("sim-regressions/compose.txt").contains("File exists"));
+    assert!(project.read("sim-regressions/compose.txt").contains(", cause "));
     assert!(project.expect("merge r.json", 1, "did not end").contains("File exists"));
     project.expect("replay sim-failures/1", 1, "File exists");
 }

@@ -154,7 +154,7 @@ fn a_test_that_shows_nothing_does_not_pass() {
         ("--without kill,power_cut,full_disk true", 2, "leaves no fault"),
         ("--share /no/such/path true", 2, "cannot share"),
         ("cat data", 3, "changes nothing"),
-        ("cp data /tmp/copy", 3, "outside of this directory: /tmp/copy"),
+        ("cp data /tmp/copy", 3, "in temporary directories: /tmp/copy"),
         ("mv data other", 3, "--check"),
         ("chmod 600 data", 3, "nothing was compared"),
         ("--check true sed -i s/old/new/ data", 3, "the check looks at nothing"),
@@ -170,11 +170,12 @@ fn a_test_that_shows_nothing_does_not_pass() {
 }
 
 #[test]
-fn a_pass_names_the_processes_that_outlive_the_command() {
+fn a_process_that_outlives_the_command_needs_a_check() {
     let project = require!(directory());
     let save = "echo new >tmp; sync tmp; mv tmp data";
     project.script("save", &format!("(sleep 1; echo newer >data) &\n{save}"));
-    project.expect("crash ./save", 0, "not checked: the later work of \"sleep\"");
+    project.expect("crash ./save", 3, "no fault could reach the later work of");
+    project.expect("crash --check 'grep -q . data' ./save", 0, "not checked: the later work of \"sleep\"");
     project.script("save", &format!("sleep 1 &\n{save}; wait"));
     assert!(!project.expect("crash ./save", 0, "PASSED").contains("later work"));
 }

@@ -54,7 +54,7 @@ fn a_saved_command_of_format_3_gets_each_variable_that_was_cut_out() {
     let project = require!(Project::copy_of("tests/golden/crash/version-3"));
     project.write("data", "old\n");
     project.write("sim-failures/1/project.json", &project.read("project.json"));
-    project.expect("replay sim-failures/1", 2, "needs the value of LOGIN_TOKEN");
+    project.expect("replay sim-failures/1", 2, "LOGIN_TOKEN as in the search");
     let mut replay = project.command("replay sim-failures/1");
     let output =
         replay.env("LOGIN_TOKEN", "tulip-harbour").env("GITHUB_EVENT_NAME", "pull_request").output().unwrap();

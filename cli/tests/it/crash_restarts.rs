@@ -101,7 +101,7 @@ fn a_failure_of_the_next_run_is_a_warning_only_for_a_stale_lock() {
 }
 
 #[test]
-fn a_pass_says_that_the_next_runs_have_reached_their_limit() {
+fn the_last_of_many_states_gets_its_next_run() {
     let project = require!(project());
     // The names have no digits, so each file has its own pattern of calls.
     let names: Vec<String> =
@@ -109,11 +109,12 @@ fn a_pass_says_that_the_next_runs_have_reached_their_limit() {
     for name in &names {
         project.write(&format!("{name}/old"), "");
     }
-    let leave = |names: &[String]| format!("for it in {}; do : >$it/mark; done", names.join(" "));
-    for (count, is_reached) in [(5, false), (names.len(), true)] {
-        let marks = leave(&names[..count]);
-        project.script("save", &format!("{ADD}; {marks}; add data new; rm */mark"));
-        let text = project.expect("crash --without power_cut,full_disk ./save", 0, "PASSED");
-        assert_eq!(text.contains("because at most 256 get one"), is_reached, "{text}");
-    }
+    let marks = format!("for it in {}; do : >$it/mark; done; rm */mark", names.join(" "));
+    project
+        .script("save", &format!("{ADD}; {marks}; grep -q ann data || {{ add data ann; add other ann; }}"));
+    project.expect(
+        "crash --without power_cut,full_disk ./save",
+        3,
+        "the next run leaves other with other contents",
+    );
 }

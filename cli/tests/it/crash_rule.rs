@@ -2,7 +2,7 @@
 
 use samestep_test_support::require;
 
-use crate::crash::{directory, report};
+use crate::crash::directory;
 use crate::project::Project;
 
 /// Saves `data` in place, and undoes that from a journal after a crash. `$1` stands for the sync of the journal.
@@ -276,8 +276,8 @@ fn a_source_that_is_gone_before_its_copy_is_durable_is_no_pass() {
         ("line=$(cat log); rm log; echo $line+ >log.up; sync log.up .", 3),
         // The copy is short on a full disk.
         ("cat log >log.up || :; sync log.up .; rm log", 3),
-        ("echo 1 >report; rm log", 0),
-        ("cat log; echo 1 >>data; rm log", 0),
+        ("echo 1 >report; sync report; rm log", 0),
+        ("cat log; echo 1 >>data; sync data; rm log", 0),
     ] {
         search(&project, &format!("[ ! -s log ] || {{ {job}; }}; {ATOMIC}"), code, "");
     }
@@ -348,20 +348,6 @@ fn a_pass_names_small_writes_and_the_sync_of_another_directory() {
             let found = ["not tried: short and torn writes", "XFS and btrfs"].map(|it| text.contains(it));
             assert_eq!(found, gaps, "{source}, {ending}: {text}");
         }
-    }
-}
-
-#[test]
-fn a_command_that_saves_below_home_is_told_where_to_run() {
-    let (project, home) = (require!(project()), require!(project()));
-    home.write("config/settings", "old\n");
-    for beginning in ["", "echo line >>log; "] {
-        project.script("save", &format!("{beginning}echo 1 >/tmp/cache; echo new >~/config/settings"));
-        let mut command = project.command("crash --report report.json ./save");
-        assert_eq!(command.env("HOME", home.path("")).output().unwrap().status.code(), Some(3));
-        let advice =
-            format!("run `samestep crash` in {}", home.path("config").canonicalize().unwrap().display());
-        assert!(report(&project)["reason"].as_str().unwrap().ends_with(&advice), "{}", report(&project));
     }
 }
 

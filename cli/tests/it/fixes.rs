@@ -76,7 +76,7 @@ fn another_cause_fails_the_replay_unless_it_is_known_or_of_the_same_search() {
     let project = require!(servers(&["a", "b"]));
     project.expect("test --runs 16 --shrink 12", 1, "cause 2 of 2");
     let line = project.read("sim-failures/1/regression.txt");
-    let (fixed, open) = if line.contains("# a ") { ("a", "b") } else { ("b", "a") };
+    let (fixed, open) = if line.contains("# error of a,") { ("a", "b") } else { ("b", "a") };
     project.script(fixed, IDLE);
     let named = format!("which the same search found, are no evidence: {open} exited");
     let in_file = project.read(REGRESSIONS).lines().find(|it| !it.starts_with('#')).unwrap().to_owned();

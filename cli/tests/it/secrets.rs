@@ -7,11 +7,11 @@ use serde_json::Value;
 
 use crate::project::Project;
 
-/// Each command, with the text that shows its command line, and the files that only it writes.
-const COMMANDS: [(&str, &str, &[&str]); 3] = [
-    ("test --runs 1 --shrink 0", "", &["sim-failures/1/regression.txt", "sim-regressions"]),
-    ("flaky --shrink 0", "-- sh late KEY_WORD", &["sim-failures/1/regression.txt", "sim-regressions"]),
-    ("crash", "--check 'sh check SLASH_WORD' -- sh save KEY_WORD", &[]),
+/// Each command, with the text that shows its command line.
+const COMMANDS: [(&str, &str); 3] = [
+    ("test --runs 1 --shrink 0", ""),
+    ("flaky --shrink 0", "-- sh late KEY_WORD"),
+    ("crash", "--check 'sh check SLASH_WORD' -- sh save KEY_WORD"),
 ];
 const FILES: [&str; 6] =
     ["r.json", "r.xml", "r.md", "r.html", "sim-failures/1/report.txt", "sim-failures/1/report.json"];
@@ -27,7 +27,7 @@ const SECRET_PARTS: [&str; 5] = ["tulip", "harbour", "mAdEuP", "Tr0ub4dor", "hun
 
 #[test]
 fn each_command_masks_each_of_its_outputs() {
-    for (command, ending, own_files) in COMMANDS {
+    for (command, ending) in COMMANDS {
         let project = require!(project());
         let ending = ending
             .replace("KEY_WORD", &shlex::try_quote(VARIABLES[0].1).unwrap())
@@ -35,7 +35,7 @@ fn each_command_masks_each_of_its_outputs() {
         let search =
             format!("{command} -v --report r.json --report r.xml --report r.md --report r.html {ending}");
         let mut outputs = vec![("the search", run(&project, &search, 1))];
-        outputs.extend(FILES.iter().chain(own_files).map(|name| (*name, read_all(&project, name))));
+        outputs.extend(FILES.iter().map(|name| (*name, read_all(&project, name))));
         outputs.push(("the replay", run(&project, "replay sim-failures/1 --runs 0", 1)));
         for (name, text) in outputs {
             let text = text.replace('\\', "");
@@ -155,27 +155,38 @@ fn a_saved_command_gets_its_secrets_from_the_replay() {
     let all = read_all(&project, "sim-failures");
     assert!(!SECRET_PARTS.iter().any(|it| all.contains(it)), "{all}");
     run(&project, "replay sim-failures/1", 1);
-    project.expect("replay sim-failures/1", 2, "needs the value of URL_PASSWORD");
+    project.expect("replay sim-failures/1", 2, "set PGPASSWORD, URL_PASSWORD as in the search");
 }
 
 #[test]
-fn a_regression_file_outlives_a_secret_in_its_command() {
+fn the_secrets_that_only_a_run_shows_are_masked() {
+    for (command, ending) in [("flaky --shrink 0", "-- sh late"), ("crash", "--check 'sh check' -- sh save")]
+    {
+        let project = require!(project());
+        project.write("backend/prod.env", "SIGNING=from-a-nested-file\n");
+        project.write("print", "echo Error: no $SIGNING $DB_PASSWORD $2 ${3#*//} >&2");
+        let arguments = "--token 0pt1onValue pg://app:inAnUrl@db";
+        project.write(
+            "fail",
+            &format!("set -a; . backend/prod.env; DB_PASSWORD=onlyHere sh print {arguments}; exit 1"),
+        );
+        let text = run(&project, &format!("{command} --report r.xml {ending}"), 1);
+        assert!(text.contains("no ${SIGNING} ${DB_PASSWORD} ${TOKEN} app:${ARGUMENT_PASSWORD}@db"), "{text}");
+        let all = text + &read_all(&project, "sim-failures") + &project.read("r.xml");
+        assert!(
+            !["nested-file", "onlyHere", "0pt1onValue", "inAnUrl"].iter().any(|it| all.contains(it)),
+            "{all}"
+        );
+    }
+}
+
+#[test]
+fn a_password_that_only_the_command_line_has_is_in_no_file() {
     let project = require!(project());
-    let search = |password: &str| {
-        let mut search = project.command(&format!("flaky --shrink 0 -- sh late {password}"));
-        assert_eq!(search.env("PGPASSWORD", password).output().unwrap().status.code(), Some(1));
-        let files = project.path("sim-regressions/flaky").read_dir().unwrap();
-        files.map(|it| it.unwrap().path()).collect::<Vec<_>>()
-    };
-    let files = search("Tr0ub4dor");
-    // Release 0.2.0 named the file after the secret too.
-    let former = format!("sim-regressions/flaky/sh-{:08x}.txt", crc32fast::hash(b"sh late Tr0ub4dor "));
-    let text = format!("# kept\n{}", read_all(&project, "sim-regressions"));
-    std::fs::remove_file(&files[0]).unwrap();
-    project.write(&former, &text);
-    assert_eq!(search("Tr0ub4dor"), files);
-    assert_eq!(search("r0tatedOne"), files);
-    assert!(read_all(&project, "sim-regressions").starts_with(&text));
+    project.write("fail", "echo Error: no $DB_PASSWORD >&2; exit 1");
+    let text = run(&project, "flaky --shrink 0 -- env DB_PASSWORD=onlyHere sh late", 1);
+    assert!(!(text + &read_all(&project, "sim-failures")).contains("onlyHere"));
+    project.expect("replay sim-failures/1", 1, "a placeholder for each secret that is not set: DB_PASSWORD");
 }
 
 #[test]
@@ -301,5 +312,5 @@ x-samestep: {clients: [c], faults: none}"
     ));
     let masked = "no ${A_PASSWORD} ${B_TOKEN} pg://app:${URL_PASSWORD}@db an-ordinary-setting";
     project.expect("test --runs 1 --shrink 0", 1, masked);
-    assert!(project.read("sim-regressions/compose.txt").contains(masked));
+    assert!(project.read("sim-failures/1/report.txt").contains(masked));
 }

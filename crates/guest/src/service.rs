@@ -32,6 +32,8 @@ pub struct Service {
     pub stop_signal: Option<u8>,
     /// Whether each change of a file is synced before its call returns.
     pub syncs_changes: bool,
+    /// Whether sync(2) does nothing, because no crash tests the disk, and a walk over all its files would take too long.
+    pub ignores_global_sync: bool,
     /// Whether threads stall only if the simulator decides that, so that it can limit the total of their delays.
     pub counts_delays: bool,
     /// Whether the container has an init process, so that the program is not process 1.
@@ -133,6 +135,9 @@ pub const REFUSED_CALL: &str = "refused-call:";
 
 /// The beginning of the key of each warning about something that a run with [`Service::is_recorded`] leaves out.
 pub const UNRECORDED: &str = "unrecorded:";
+
+/// Follows [`UNRECORDED`] in the key of a warning about a process that outlives the program.
+pub const SURVIVOR: &str = "the later work of";
 
 /// A part of the error of a program that has ThreadSanitizer or MemorySanitizer.
 pub const UNSUPPORTED_SANITIZER: &str = "which cannot run on the simulated machine";

@@ -11,26 +11,28 @@ use std::path::{Path, PathBuf};
 pub(crate) fn add_all(directory: &Path, variables: &mut Vec<(String, String)>) {
     let Ok(directory) = directory.canonicalize() else { return };
     for directory in directory.ancestors() {
-        for bytes in files_in(directory).iter().flat_map(fs::read) {
-            add(&encoding_rs::UTF_8.decode(&bytes).0, variables);
-        }
+        let entries = fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.path());
+        let files: BTreeSet<PathBuf> = entries.filter(|it| has_usual_name(it)).collect();
+        files.iter().filter_map(|it| read(it)).for_each(|text| add(&text, variables));
         if directory.join(".git").exists() {
             return;
         }
     }
 }
 
-/// `.env`, and files such as `.env.test`. A FIFO would block.
-fn files_in(directory: &Path) -> BTreeSet<PathBuf> {
-    let is_loaded = |name: &str| {
-        name == ".env" || name.starts_with(".env.") && !SAMPLES.iter().any(|end| name.ends_with(end))
-    };
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let paths = entries.filter(|it| it.file_name().to_str().is_some_and(is_loaded)).map(|it| it.path());
-    paths.filter(|path| path.metadata().is_ok_and(|it| it.is_file() && it.len() <= BYTES_MAX)).collect()
+/// Whether this is `.env`, or a file such as `.env.test`.
+pub(crate) fn has_usual_name(path: &Path) -> bool {
+    path.file_name().and_then(|it| it.to_str()).is_some_and(|it| it == ".env" || it.starts_with(".env."))
 }
 
-fn add(text: &str, variables: &mut Vec<(String, String)>) {
+/// The text of a small file that is no sample. A FIFO would block.
+pub(crate) fn read(path: &Path) -> Option<String> {
+    let is_sample = SAMPLES.iter().any(|end| path.to_string_lossy().ends_with(end));
+    path.metadata().ok().filter(|it| it.is_file() && it.len() <= BYTES_MAX && !is_sample)?;
+    Some(encoding_rs::UTF_8.decode(&fs::read(path).ok()?).0.into_owned())
+}
+
+pub(crate) fn add(text: &str, variables: &mut Vec<(String, String)>) {
     let text = text.replace("\r\n", "\n");
     let mut rest = text.as_str();
     while !rest.is_empty() {

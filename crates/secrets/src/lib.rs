@@ -1,10 +1,12 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 
+mod decode;
 mod dotenv;
 mod forms;
 mod mask;
 mod masked;
+mod observed;
 mod process;
 mod values;
 mod wrapped;
@@ -13,9 +15,10 @@ mod wrapped;
 pub use crate::{
     mask::Mask,
     masked::Masked,
-    process::{declare, mask, refresh, variables},
+    observed::in_arguments,
+    process::{declare, mask, observe_file, observe_launch, refresh, variables},
     values::{
-        Names, add_literal, add_value, certain_values, is_secret, masked_values, names_of, names_paths,
-        names_user,
+        Names, add_literal, add_value, certain_values, is_plain_word, is_secret, masked_values, names_of,
+        names_paths, names_user,
     },
 };

@@ -4,17 +4,17 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::Range;
 
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
 
 use crate::values::{CHARS_MIN, Names, is_certain, is_short_secret, long_lines, masked_values, names_paths};
-use crate::{forms, wrapped};
+use crate::{decode, forms, wrapped};
 
 /// The replacement of some values. [`mask`](crate::mask()) applies that of the process.
 pub struct Mask {
-    /// The longest is first, because a URL can contain the value of another variable.
     long: Vec<Secret>,
-    /// Each has its value and its name. The longest is first.
+    /// Each has its value and its name.
     short: Vec<(String, String)>,
     /// Each has the digits of a value in base64, and its name.
     encoded: Vec<(String, String)>,
@@ -31,6 +31,9 @@ struct Secret {
     start: String,
 }
 
+/// A part of a text, and the name that replaces it.
+type Match<'a> = (Range<usize>, &'a str);
+
 impl Mask {
     /// The mask of those `names` that are secret.
     pub fn new(names: &Names) -> Self {
@@ -39,10 +42,10 @@ impl Mask {
             let mut whole = forms::base64(value);
             encoded.extend(whole.iter().map(|form| (form.clone(), format!("${{{name}}}"))));
             if is_short_secret(name, value) {
-                whole.extend(forms::escaped(value));
+                whole.extend(forms::spaced(value));
             } else {
                 // A message has single lines, and can quote them.
-                let mut lines: BTreeSet<String> = long_lines(value).flat_map(forms::escaped).collect();
+                let mut lines: BTreeSet<String> = long_lines(value).flat_map(forms::spaced).collect();
                 lines.append(&mut whole);
                 long.extend(
                     lines.iter().flat_map(|form| long_lines(form)).map(|form| Secret::new(form, name)),
@@ -50,8 +53,6 @@ impl Mask {
             }
             short.extend(whole.into_iter().map(|form| (form, format!("${{{name}}}"))));
         }
-        long.sort_by_key(|it| Reverse(it.value.len()));
-        short.sort_by_key(|(value, _)| Reverse(value.len()));
         let parts = long.iter().flat_map(|it| [&it.start, end_of(&it.value)]);
         let parts = parts.chain(short.iter().map(|(value, _)| value.as_str()));
         let ends = encoded.iter().map(|(form, _)| &form[form.len() - wrapped::END_DIGITS_MIN..]);
@@ -64,20 +65,54 @@ impl Mask {
 
     /// The text without the values.
     pub fn apply(&self, text: &str) -> String {
-        let found: BTreeSet<usize> =
-            self.parts.find_overlapping_iter(text).map(|it| it.pattern().as_usize()).collect();
-        let first_short = 2 * self.long.len();
-        let long = || found.range(..first_short).map(|index| &self.long[index / 2]);
-        let first_encoded = first_short + self.short.len();
+        if self.parts.patterns_len() == 0 {
+            return text.to_owned();
+        }
+        let found = self.parts_in(text);
+        let mut matches = self.matches(text, &found);
+        let mut start = 0;
+        for line in text.split_inclusive('\n') {
+            for view in decode::views(line) {
+                for (range, name) in self.matches(&view.text, &self.parts_in(&view.text)) {
+                    let range = view.original(range);
+                    matches.push((start + range.start..start + range.end, name));
+                }
+            }
+            start += line.len();
+        }
+        // The longest match wins, because a URL can contain the value of another variable.
+        matches.sort_by_key(|(range, _)| (range.start, Reverse(range.end)));
+        let first_encoded = 2 * self.long.len() + self.short.len();
         let ended: Vec<_> =
             found.range(first_encoded..).map(|index| self.encoded[index - first_encoded].clone()).collect();
-        let whole = long().fold(wrapped::replace(text, &self.encoded, &ended), |text, it| {
-            text.replace(&it.value, &it.name)
-        });
-        let cut =
-            long().fold(whole, |text, it| replace_ends(&replace_starts(&text, it), &it.value, &it.name));
-        let short = found.range(first_short..first_encoded).map(|index| &self.short[index - first_short]);
-        short.fold(cut, |text, (value, name)| replace_short(&text, value, name))
+        let (mut result, mut end) = (String::new(), 0);
+        for (range, name) in matches {
+            if range.end > end {
+                result.extend([&text[end..range.start.max(end)], name]);
+                end = range.end;
+            }
+        }
+        wrapped::replace(&(result + &text[end..]), &self.encoded, &ended)
+    }
+
+    /// The indices of the [parts](Self::parts) that `text` contains.
+    fn parts_in(&self, text: &str) -> BTreeSet<usize> {
+        self.parts.find_overlapping_iter(text).map(|it| it.pattern().as_usize()).collect()
+    }
+
+    fn matches(&self, text: &str, parts: &BTreeSet<usize>) -> Vec<Match<'_>> {
+        let mut matches = Vec::new();
+        let first_short = 2 * self.long.len();
+        for index in parts.range(..first_short) {
+            let secret = &self.long[index / 2];
+            let ranges = if index % 2 == 0 { starts(text, secret) } else { cut_ends(text, &secret.value) };
+            matches.extend(ranges.into_iter().map(|range| (range, secret.name.as_str())));
+        }
+        for index in parts.range(first_short..first_short + self.short.len()) {
+            let (value, name) = &self.short[index - first_short];
+            matches.extend(short_matches(text, value).map(|range| (range, name.as_str())));
+        }
+        matches
     }
 }
 
@@ -107,34 +142,27 @@ impl Secret {
     }
 }
 
-/// Replaces the beginning of `value` where a test runner or a report has cut off the rest.
-fn replace_starts(mut text: &str, Secret { value, name, start }: &Secret) -> String {
-    let mut result = String::new();
-    while let Some(at) = text.find(start) {
-        let end = at + common_bytes(text[at..].chars(), value.chars());
+/// Finds a long value, and its beginning where a test runner or a report has cut off the rest.
+fn starts(text: &str, Secret { value, start, .. }: &Secret) -> Vec<Range<usize>> {
+    let range = |(at, _)| at..at + common_bytes(text[at..].chars(), value.chars());
+    let is_cut = |Range { end, .. }: &Range<usize>| {
         // The value may have a dot where the mark begins.
-        let rest = &text[end - usize::from(text[..end].ends_with('.'))..];
-        let is_cut = end == text.len()
+        let rest = &text[end - usize::from(text[..*end].ends_with('.'))..];
+        *end == text.len()
             || ["\n", "..", " ..", "…", " (`", "["]
                 .iter()
-                .any(|mark| rest.starts_with(mark) || text[end..].starts_with(mark));
-        result.extend([&text[..at], if is_cut { name.as_str() } else { &text[at..end] }]);
-        text = &text[end..];
-    }
-    result + text
+                .any(|mark| rest.starts_with(mark) || text[*end..].starts_with(mark))
+    };
+    let whole = text.match_indices(value).map(range);
+    whole.chain(text.match_indices(start).map(range).filter(is_cut)).collect()
 }
 
-/// Replaces the end of `value` where its beginning was cut off.
-fn replace_ends(text: &str, value: &str, name: &str) -> String {
-    let end = end_of(value);
-    let mut result = String::new();
-    for part in text.split_inclusive(end) {
-        let before = &part[..part.len() - common_bytes(part.chars().rev(), value.chars().rev())];
-        let is_cut =
-            part.ends_with(end) && ["..", ".. ", "…", " chars]"].iter().any(|mark| before.ends_with(mark));
-        result.extend(if is_cut { [before, name] } else { [part, ""] });
-    }
-    result
+/// Finds the end of `value` where its beginning was cut off.
+fn cut_ends(text: &str, value: &str) -> Vec<Range<usize>> {
+    let ends = text.match_indices(end_of(value)).map(|(at, end)| at + end.len());
+    let ranges = ends.map(|end| end - common_bytes(text[..end].chars().rev(), value.chars().rev())..end);
+    let marks = ["..", ".. ", "…", " chars]"];
+    ranges.filter(|range| marks.iter().any(|mark| text[..range.start].ends_with(mark))).collect()
 }
 
 /// The shortest end of a long value that is masked if the rest is cut off.
@@ -142,22 +170,17 @@ fn end_of(value: &str) -> &str {
     &value[value.char_indices().nth_back(CHARS_MIN - 1).map_or(0, |(at, _)| at)..]
 }
 
-/// Replaces a short `value`. A number or a very short word can be a part of another one, so it counts only as a whole word.
-fn replace_short(text: &str, value: &str, name: &str) -> String {
+/// Finds a short `value`. A number or a very short word can be a part of another one, so it counts only as a whole word.
+fn short_matches(text: &str, value: &str) -> impl Iterator<Item = Range<usize>> {
     let needs_whole_word = value.chars().count() < WORD_CHARS_MIN || value.chars().all(char::is_numeric);
-    let (mut result, mut end) = (String::new(), 0);
-    for (at, _) in text.match_indices(value) {
-        let (before, after) = (&text[..at], &text[at + value.len()..]);
+    text.match_indices(value).map(|(at, value)| at..at + value.len()).filter(move |range| {
+        let (before, after) = (&text[..range.start], &text[range.end..]);
         let is_part = before.ends_with(char::is_alphanumeric) || after.starts_with(char::is_alphanumeric);
         // A text can be masked twice, which must not change the names in it.
         let is_in_name =
             before.trim_end_matches(|it: char| it.is_alphanumeric() || it == '_').ends_with("${");
-        if !(needs_whole_word && is_part || is_in_name) {
-            result.extend([&text[end..at], name]);
-            end = at + value.len();
-        }
-    }
-    result + &text[end..]
+        !(needs_whole_word && is_part || is_in_name)
+    })
 }
 
 fn common_bytes(one: impl Iterator<Item = char>, other: impl Iterator<Item = char>) -> usize {
@@ -238,6 +261,59 @@ mod tests {
             }
             let mask = super::Mask::new(&names);
             assert_eq!([mask.apply(text), mask.apply(expected)], [expected; 2], "{variables:?}");
+        }
+    }
+
+    /// Each encoder escapes a random subset of the characters, so no list of spellings could pass.
+    #[test]
+    fn a_value_is_replaced_under_any_two_layers_of_escapes() {
+        let bytes = |it: char, form: fn(u8) -> String| it.to_string().bytes().map(form).collect::<String>();
+        let escape = |format: u64, it: char| match format {
+            0 => bytes(it, |byte| format!("%{byte:02X}")),
+            1 => bytes(it, |byte| format!("\\x{byte:02x}")),
+            2 => it
+                .encode_utf16(&mut [0; 2])
+                .iter()
+                .flat_map(|unit| ["\\u".to_owned(), format!("{unit:04x}")])
+                .collect(),
+            3 => it.escape_unicode().to_string(),
+            4 => format!("&#{};", u32::from(it)),
+            _ => format!("&#x{:x};", u32::from(it)),
+        };
+        let mut state = 1_u64;
+        let mut draw = |bound: u64| {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            (state >> 33) % bound
+        };
+        let alphabet: Vec<char> = "ab4Zux@!%&;#\\\"'<+/ä€😀".chars().collect();
+        for _ in 0..300 {
+            let letters = (0..7 + draw(14)).map(|_| alphabet[usize::try_from(draw(21)).unwrap()]);
+            let value: String = letters.collect();
+            let mut text = value.clone();
+            for format in [draw(6), draw(6)] {
+                let special = ['%', '\\', '\\', '\\', '&', '&'][usize::try_from(format).unwrap()];
+                let encode =
+                    |it| if it == special || draw(3) == 0 { escape(format, it) } else { it.to_string() };
+                text = text.chars().map(encode).collect();
+            }
+            let mask = super::Mask::new(&[(value.clone(), "PW".to_owned())].into());
+            assert_eq!(mask.apply(&format!("no {text} here")), "no ${PW} here", "{value}");
+        }
+    }
+
+    #[test]
+    fn the_fields_of_a_structured_secret_are_replaced() {
+        for (name, value, text, expected) in [
+            ("DB", r#"{"user":"app","login":{"password":"a\"b7"}}"#, "app a\"b7", "app ${DB_PASSWORD}"),
+            ("DB_SECRET", r#"["app","tulip-harbour"]"#, "app tulip-harbour", "app ${DB_SECRET_PASSWORD}"),
+            ("BASIC_AUTH", "app:hunter2", "app hunter2", "app ${BASIC_AUTH_PASSWORD}"),
+            ("TOKEN", "Bearer tulip-harbour", "Bearer: tulip-harbour", "Bearer: ${TOKEN_PASSWORD}"),
+            ("REMOTE", "https://tulip-harbour@git/a", "git tulip-harbour", "git ${REMOTE_PASSWORD}"),
+            ("REMOTE", "ssh://git@host/a", "git", "git"),
+            ("DB_PSW", "it's a b", "it%27s+a+b 'it'\\''s a b'", "${DB_PSW} '${DB_PSW}'"),
+        ] {
+            let mask = super::Mask::new(&crate::names_of(&[(name.to_owned(), value.to_owned())]));
+            assert_eq!(mask.apply(text), expected, "{value}");
         }
     }
 

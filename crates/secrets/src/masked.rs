@@ -74,7 +74,7 @@ impl Masked {
     }
 
     /// A record from which a replay must get the same run, and whose own type has left out the secrets: a regression
-    /// file, or the saved command of a failure.
+    /// file, which has no text of a program, or the saved command of a failure.
     pub const fn record(text: String) -> Self {
         Self(text)
     }

@@ -1,20 +1,23 @@
 //! The one mask of this process. It needs no set-up, so no entry point can forget it.
 
+use std::collections::VecDeque;
 use std::env;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
-use crate::dotenv;
 use crate::mask::Mask;
-use crate::values::{Names, names_of};
+use crate::values::{Names, is_secret, names_of, names_user};
+use crate::{dotenv, observed};
 
 struct State {
     names: Names,
+    /// The values that runs have shown, each with its name. The latest is last.
+    observed: VecDeque<(String, String)>,
     /// Whether `names` is from [`declare`].
     is_declared: bool,
     /// Whether the variables must be read before the next use.
     is_stale: bool,
-    /// The mask of `names`, once a text has needed it.
+    /// The mask of all values, once a text has needed it.
     mask: Option<Arc<Mask>>,
 }
 
@@ -38,6 +41,18 @@ pub fn declare(names: &Names) {
             state.mask = None;
         }
     }
+}
+
+/// Adds the secrets with which a program starts. `environment` has entries of the form `NAME=VALUE`.
+pub fn observe_launch(arguments: &[String], environment: &[String]) {
+    let names = observed::in_arguments(arguments).into_iter().chain(observed::in_environment(environment));
+    state().observe(names);
+}
+
+/// Adds the secrets of a file that a program has opened, if it is a file of variables.
+pub fn observe_file(path: &Path) {
+    let names = observed::in_file(path);
+    state().observe(names);
 }
 
 /// Lets the next use of the mask read the variables again. A test can set some before its search.
@@ -65,11 +80,40 @@ pub(crate) fn current() -> Arc<Mask> {
             state.mask = None;
         }
     }
-    Arc::clone(state.mask.get_or_insert_with(|| Arc::new(Mask::new(&state.names))))
+    let State { names, observed, mask, .. } = state;
+    // A later entry replaces the name of a value.
+    let all = || observed.iter().cloned().chain(names.clone()).filter(|(value, name)| is_secret(name, value));
+    Arc::clone(mask.get_or_insert_with(|| Arc::new(Mask::new(&all().collect()))))
+}
+
+impl State {
+    fn observe(&mut self, names: impl IntoIterator<Item = (String, String)>) {
+        for (value, name) in names.into_iter().filter(|(value, name)| is_secret(name, value)) {
+            // The name of a user stays readable, also if it is that user's password.
+            if self.names.get(&value).is_some_and(|known| names_user(known, &value)) {
+                continue;
+            }
+            let known =
+                self.observed.iter().position(|it| it.0 == value).and_then(|at| self.observed.remove(at));
+            if known.is_none() {
+                self.mask = None;
+            }
+            self.observed.push_back(known.unwrap_or((value, name)));
+            if self.observed.len() > OBSERVED_MAX {
+                self.observed.pop_front();
+            }
+        }
+    }
 }
 
 fn state() -> MutexGuard<'static, State> {
-    static STATE: Mutex<State> =
-        Mutex::new(State { names: Names::new(), is_declared: false, is_stale: true, mask: None });
+    static STATE: LazyLock<Mutex<State>> = LazyLock::new(|| {
+        let arguments: Vec<String> = env::args_os().map(|it| it.to_string_lossy().into_owned()).collect();
+        let observed = observed::in_arguments(&arguments).into_iter().collect();
+        Mutex::new(State { names: Names::new(), observed, is_declared: false, is_stale: true, mask: None })
+    });
     STATE.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+/// Each run can generate new tokens. The run of a report is repeated just before that report, so its values are recent.
+const OBSERVED_MAX: usize = 1024;

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use percent_encoding::percent_decode_str;
+use serde_json::Value;
 
 /// The name of each value.
 pub type Names = BTreeMap<String, String>;
@@ -30,26 +31,71 @@ pub fn certain_values(variables: &[(String, String)]) -> Names {
 /// Adds a variable to `names`, and each password within its value as `NAME_PASSWORD`, `NAME_PASSWORD2` and so on.
 pub fn add_value(names: &mut Names, name: &str, value: &str) {
     insert(names, name, value);
-    add_passwords(names, name, value);
+    add_passwords(names, name, value, is_marked);
 }
 
-/// As [`add_value`], for a value that a Compose file spells out. Its length alone does not make it a secret.
+/// As [`add_value`], for a value that a Compose file or a program spells out. Its length alone does not make it a secret.
 pub fn add_literal(names: &mut Names, name: &str, value: &str) {
     if is_marked(name, value) && !PLACEHOLDERS.contains(&value) {
         insert(names, name, value);
     }
-    add_passwords(names, name, value);
+    add_passwords(names, name, value, |key, it| {
+        is_marked(key, it) && (!is_weakly_marked(key) || is_random(key, it))
+    });
 }
 
-fn add_passwords(names: &mut Names, name: &str, value: &str) {
-    for (number, password) in (1..).zip(passwords_in(value, |it| !is_short(it))) {
+/// Whether a key marks its value as a secret.
+type Marks = fn(&str, &str) -> bool;
+
+fn add_passwords(names: &mut Names, name: &str, value: &str, marks: Marks) {
+    let mut passwords = passwords_in(value, marks, |it| !is_short(it));
+    for field in fields_in(name, value, marks) {
+        if field != value && !passwords.contains(&field) {
+            passwords.push(field);
+        }
+    }
+    for (number, password) in (1..).zip(passwords) {
         let suffix = if number == 1 { String::new() } else { format!("{number}") };
         insert(names, &format!("{name}_PASSWORD{suffix}"), &password);
     }
 }
 
+/// The secret parts of a structured value, which a program can print alone: the fields of JSON, the token of a URL, the
+/// second half of `user:password`, and the long items of a list.
+fn fields_in(name: &str, value: &str, marks: Marks) -> Vec<String> {
+    let is_secret = marks(name, value);
+    if let Ok(json @ (Value::Object(_) | Value::Array(_))) = serde_json::from_str(value) {
+        let mut fields = Vec::new();
+        let mut left = vec![("", &json)];
+        while let Some((key, json)) = left.pop() {
+            match json {
+                Value::Object(all) => left.extend(all.iter().map(|(key, it)| (key.as_str(), it))),
+                Value::Array(all) => left.extend(all.iter().map(|it| (key, it))),
+                Value::String(text) if marks(key, text) || is_secret && !is_short(text) => {
+                    fields.push(text.clone());
+                }
+                Value::String(text) => fields.extend(passwords_in(text, marks, |_| false)),
+                other => {
+                    fields.extend(Some(other.to_string()).filter(|it| other.is_number() && marks(key, it)))
+                }
+            }
+        }
+        return fields;
+    }
+    let fields: Vec<&str> = if value.contains("://") {
+        let users = value.split("://").skip(1).filter_map(user_information);
+        users.filter(|it| !it.contains(':') && !is_short(it)).collect()
+    } else if is_secret && !value.contains('\n') {
+        let items = value.split([':', ',', ';', '=', '|', ' ', '"', '\'']).filter(|it| !is_short(it));
+        value.split_once(':').map(|(_, password)| password).into_iter().chain(items).collect()
+    } else {
+        Vec::new()
+    };
+    fields.into_iter().map(str::to_owned).collect()
+}
+
 /// In a value of several lines, the settings that `is_suspect` accepts count too.
-fn passwords_in(value: &str, is_suspect: fn(&str) -> bool) -> Vec<String> {
+fn passwords_in(value: &str, marks: Marks, is_suspect: fn(&str) -> bool) -> Vec<String> {
     let mut passwords = Vec::new();
     // The data source of a MySQL driver has no scheme.
     let sources = ["@tcp(", "@unix(", "@/"].iter().any(|it| value.contains(it)).then_some(value);
@@ -58,28 +104,47 @@ fn passwords_in(value: &str, is_suspect: fn(&str) -> bool) -> Vec<String> {
         passwords.extend([decoded, password.to_owned()].into_iter().filter(|it| it != user));
     }
     let settings = value.split(['?', '&', ';', ' ', '\n']).filter_map(|it| it.split_once('='));
-    passwords.extend(settings.filter(|(key, it)| is_marked(key, it)).map(|(_, it)| it.to_owned()));
+    passwords.extend(settings.filter(|(key, it)| marks(key, it)).map(|(_, it)| it.to_owned()));
     // Each line of a file can be a setting.
     let lines = value.lines().filter(|_| value.contains('\n')).filter_map(|line| line.split_once(['=', ':']));
     let lines = lines.map(|(key, it)| (key, it.trim().trim_matches(['"', '\'', ','])));
-    passwords
-        .extend(lines.filter(|(key, it)| is_marked(key, it) || is_suspect(it)).map(|(_, it)| it.to_owned()));
+    passwords.extend(lines.filter(|(key, it)| marks(key, it) || is_suspect(it)).map(|(_, it)| it.to_owned()));
     passwords.dedup();
     passwords
 }
 
 pub(crate) fn is_certain(name: &str, value: &str) -> bool {
+    is_marked(name, value)
+        || !passwords_in(value, is_marked, |_| false).is_empty()
+        || !fields_in(name, value, is_marked).is_empty()
+        || is_random(name, value)
+}
+
+/// Whether only `KEY` or `AUTH` marks a value that consists of ordinary words. CI systems name their steps and projects in
+/// such variables.
+pub fn is_plain_word(name: &str, value: &str) -> bool {
+    let is_plain = |it: char| it.is_ascii_lowercase() || "-_.:/".contains(it);
+    is_weakly_marked(name) && value.chars().all(is_plain) && !is_random(name, value)
+}
+
+/// Whether the only marks in `name` are words that also have harmless meanings.
+pub(crate) fn is_weakly_marked(name: &str) -> bool {
+    let name = name.to_ascii_uppercase();
+    let rest = name.replace("KEY", "_").replace("AUTH", "_");
+    rest != name && !is_marked(&rest, "text") && !OF_KEYS.iter().any(|word| rest.contains(word))
+}
+
+/// Whether a value looks random, and its name does not explain that.
+pub(crate) fn is_random(name: &str, value: &str) -> bool {
     let upper = name.to_ascii_uppercase();
     let is_public = upper.starts_with("SIM_")
         || upper.starts_with("CARGO_PKG_")
         || upper.split('_').any(|word| PUBLIC_IDS.contains(&word));
     let names_test = upper.starts_with("NEXTEST_") || upper.starts_with("PYTEST_CURRENT");
-    is_marked(name, value)
-        || !passwords_in(value, |_| false).is_empty()
-        || !is_public
-            && !names_test
-            && !is_short(value)
-            && value.split(|it: char| !it.is_ascii_alphanumeric()).any(looks_random)
+    !is_public
+        && !names_test
+        && !is_short(value)
+        && value.split(|it: char| !it.is_ascii_alphanumeric()).any(looks_random)
 }
 
 /// Whether letters and digits have too few vowels for words, or change their kind too often for a name in camel case.
@@ -150,11 +215,15 @@ fn insert(names: &mut Names, name: &str, value: &str) {
 
 /// The user and the password of a URL without its scheme.
 fn credentials(url: &str) -> Option<(&str, &str)> {
-    url.split(['/', '?', ' ', ',']).next()?.rsplit_once('@')?.0.split_once(':')
+    user_information(url)?.split_once(':')
+}
+
+fn user_information(url: &str) -> Option<&str> {
+    Some(url.split(['/', '?', ' ', ',']).next()?.rsplit_once('@')?.0)
 }
 
 /// Whether a word of `name` marks a secret. For a number, only the last word counts, as `KEY_COUNT` shows.
-fn is_marked(name: &str, value: &str) -> bool {
+pub(crate) fn is_marked(name: &str, value: &str) -> bool {
     let name = name.to_ascii_uppercase();
     let mut words = name.split(|it: char| !it.is_ascii_alphabetic()).filter(|word| !word.is_empty());
     let is_mark =
@@ -179,8 +248,10 @@ const OF_TOOLS: [&str; 9] =
 const PUBLIC_IDS: [&str; 6] = ["SHA", "COMMIT", "REVISION", "REF", "BRANCH", "RUN"];
 const DIGITS_MIN: usize = 4;
 /// The ends of the words that mark a secret.
-const MARKS: &str =
-    "PASS PASSWD PASSWORD PASSWORDS PASSPHRASE PW PWD SECRET SECRETS TOKEN KEY AUTH CREDENTIAL CREDENTIALS";
+const MARKS: &str = "PASS PASSCODE PASSWD PASSWORD PASSWORDS PASSPHRASE PSW PSWD PW PWD SECRET SECRETS TOKEN KEY AUTH \
+                     CREDENTIAL CREDENTIALS CREDS";
+/// The words that make a key a credential.
+const OF_KEYS: [&str; 8] = ["API", "ACCESS", "BASIC", "CRYPT", "LICENSE", "MASTER", "PRIVATE", "SIGN"];
 /// Switches, and the users that images bring along. A mask would hide nothing, and make messages unreadable.
 const ORDINARY: &str = "true false yes no on off none null trust root admin guest postgres mysql redis test";
 /// Made-up passwords that are also the words of error messages.

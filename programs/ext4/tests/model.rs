@@ -14,7 +14,7 @@ use ext4_states::{
 use samestep_provider_traits::workload::Shutdown;
 use samestep_provider_traits::{Attributes, File, NewEntry, OpenOptions, StorageProvider};
 use samestep_sim::command::{ImageEntry, ImageKind};
-use samestep_sim::crash::{Action, Recording, Scope, Walk, run_once};
+use samestep_sim::crash::{Action, Area, Recording, Scope, Walk, run_once};
 use samestep_sim::{Chaos, Check, Down, SimContext, StorageConfiguration, Test};
 
 #[test]
@@ -63,7 +63,7 @@ fn enumerated() -> Table {
     let mut table = Table::default();
     for pattern in patterns().into_iter().map(Arc::new) {
         let recording = record(&pattern);
-        let mut walk = Walk::new(&recording, Scope::Below("".into()));
+        let mut walk = Walk::new(&recording, Scope::Within(Area::below("".as_ref())));
         let mut by_digest = BTreeMap::new();
         for (index, step) in recording.steps.iter().enumerate().filter(|(_, step)| step.output[0] > 0) {
             walk.advance(index);

@@ -50,7 +50,7 @@ struct Written<'a> {
 pub(in crate::crash) fn sources(baseline: &Baseline, node: &Node) -> Result<Vec<Source>, NoVerdict> {
     let Baseline { old, new, .. } = baseline;
     let (steps, recording) = (baseline.steps(), &baseline.end.run.recording);
-    let is_changed = |path: &&PathBuf| old.get(*path) != new.get(*path);
+    let is_changed = |path: &&PathBuf| old.get(*path) != new.get(*path) && !baseline.is_cache(path);
     let changed = old.keys().filter(|path| len_of(old[*path]) > 0).filter(is_changed);
     let mut discarded: Vec<_> = changed.filter_map(|path| Some((discard(steps, path)?, path))).collect();
     discarded.sort_unstable();

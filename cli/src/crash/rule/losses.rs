@@ -7,7 +7,7 @@ use samestep_sim::crash::{FileState, Snapshot};
 
 use super::copies::Source;
 use super::ruling::Gap;
-use super::{len_of, may_differ_by_chance};
+use super::{is_of_one_run, len_of, may_differ_by_chance};
 use crate::crash::baseline::Baseline;
 use crate::crash::next_run::NextRun;
 use crate::crash::node::{NoVerdict, Node};
@@ -22,8 +22,7 @@ pub(in crate::crash) fn lost_copy(
     let Baseline { old, new, .. } = scene.baseline;
     let disk = &scene.aftermath.disk;
     // Contents under another name are not lost.
-    let is_anywhere =
-        |contents| disk.files(scene.baseline.subject().top()).into_values().any(|it| it == contents);
+    let is_anywhere = |contents| disk.files(scene.baseline.area()).into_values().any(|it| it == contents);
     for source in sources.iter().filter(|it| scene.state_of(&it.path) != old[&it.path]) {
         for held in &source.copies {
             let copy = &held.path;
@@ -60,8 +59,12 @@ pub(in crate::crash) fn dropped_updates(
     let lacking =
         compared.iter().filter(is_dropped).map(PathBuf::as_path).chain(scene.failed_file().filter(is_short));
     let mut dropped = Vec::new();
-    for path in lacking.filter(|_| scene.aftermath.run.exit_code == Some(0)) {
-        if !is_deferred(scene, node, path)? {
+    for path in lacking.filter(|it| scene.aftermath.run.exit_code == Some(0) && !scene.baseline.is_cache(it))
+    {
+        let repeated =
+            next_run(scene.baseline, node, &Arc::new(scene.baseline.end.run.recording.before.clone()))?;
+        // If such a file is an output, the next runs before a pass notice its loss.
+        if !is_of_one_run(scene.baseline, &repeated, path) && !is_deferred(scene, node, path)? {
             dropped.push((path.to_owned(), Gap::Dropped));
         }
     }
@@ -76,7 +79,7 @@ fn is_deferred(scene: &Scene<'_>, node: &Node, path: &Path) -> Result<bool, NoVe
         len_of(state) > 0 && !baseline.is_version(&other, state) && next.reads_first(&other)
     };
     if next.symptom.is_some() && next_run(baseline, node, &baseline.end.disk)?.symptom.is_none()
-        || !disk.files(baseline.subject().top()).into_iter().any(is_journal)
+        || !disk.files(baseline.area()).into_iter().any(is_journal)
     {
         return Ok(false);
     }

@@ -2,15 +2,16 @@
 //!
 //! This notices a loss that no single file shows, such as a pointer to a missing file, or one half of a change of two files.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use samestep_sim::crash::{FileState, Snapshot};
 
 use super::versions::gap_of_version;
-use super::{failure_of, may_differ_by_chance, temporary_entries, victim_of};
+use super::{failure_of, is_of_one_run, may_differ_by_chance, temporary_entries, victim_of};
 use crate::crash::baseline::Baseline;
+use crate::crash::calls;
 use crate::crash::next_run::NextRun;
 use crate::crash::node::{NoVerdict, Node};
 use crate::crash::scene::Scene;
@@ -23,6 +24,8 @@ pub(in crate::crash) struct Restart<'a> {
     second: Arc<NextRun>,
     /// The first one again, at the time and with the random numbers of a next run.
     repeated: Arc<NextRun>,
+    /// See [`outputs`].
+    pub(in crate::crash) outputs: Vec<&'a Path>,
 }
 
 /// The ways in which the next run on one state differs from those runs.
@@ -35,6 +38,8 @@ pub(in crate::crash) struct Outcome {
 pub(in crate::crash) enum Difference {
     /// With the way in which it ends.
     Fails(String),
+    /// It does not restore this file, although all compared files show that the command has completed.
+    Loses(PathBuf),
     /// It leaves this file with other contents. It may also end with the error of a run whose work is already done.
     Leaves(PathBuf, Option<String>),
 }
@@ -43,7 +48,8 @@ impl<'a> Restart<'a> {
     pub(in crate::crash) fn new(baseline: &'a Baseline, node: &'a Node) -> Result<Self, NoVerdict> {
         let run = |disk| baseline.next_runs.on(node, &baseline.end.run, disk);
         let before = Arc::new(baseline.end.run.recording.before.clone());
-        Ok(Self { baseline, node, second: run(&baseline.end.disk)?, repeated: run(&before)? })
+        let (second, repeated) = (run(&baseline.end.disk)?, run(&before)?);
+        Ok(Self { baseline, node, outputs: outputs(baseline, &repeated, &second), second, repeated })
     }
 
     /// Runs the command on the state of `scene`, and compares the `checked` files after that.
@@ -63,7 +69,28 @@ impl<'a> Restart<'a> {
         let unusual = self.unusual_file(scene, &next, checked).or_else(|| self.damaged_input(scene, &next));
         let path = unusual.or_else(|| victim_of(self.baseline, &next, &self.second).map(PathBuf::as_path));
         let ending = next.symptom.as_ref().map(|it| it.message.clone());
-        Ok(Outcome { block, difference: path.map(|it| Difference::Leaves(it.to_owned(), ending)) })
+        let difference = path.map(|it| Difference::Leaves(it.to_owned(), ending));
+        let loss = || self.lost_output(scene, &next, checked).map(|it| Difference::Loses(it.to_owned()));
+        Ok(Outcome { block, difference: difference.or_else(loss) })
+    }
+
+    /// An output that is still corrupt or missing after the `next` run, although all `checked` files have their new contents.
+    /// Those files are the command's record of its progress, so no later run makes that output again.
+    fn lost_output(&self, scene: &Scene<'_>, next: &NextRun, checked: &[&Path]) -> Option<&'a Path> {
+        let Baseline { new, end, .. } = self.baseline;
+        if checked.iter().any(|path| scene.state_of(path) != new[*path]) {
+            return None;
+        }
+        self.outputs.iter().copied().find(|path| {
+            let (state, whole) = (scene.state_of(path), new[*path]);
+            let file = next.touched_file(path).unwrap_or(state);
+            let once = [whole, self.repeated.file(&end.run.recording.before, path)];
+            let is_rewritten =
+                file != state && !next.appended.contains(*path) && !self.second.appended.contains(*path);
+            let is_restored = [whole, self.second.file(&end.disk, path)].contains(&file)
+                || is_rewritten && (once.contains(&file) || may_differ_by_chance(file, once));
+            state != whole && !is_restored
+        })
     }
 
     /// A file that keeps the `next` run from leaving all of them as one run without faults does, or all as two runs do.
@@ -110,4 +137,35 @@ impl<'a> Restart<'a> {
     fn run(&self, disk: &Arc<Snapshot>) -> Result<Arc<NextRun>, NoVerdict> {
         self.baseline.next_runs.on(self.node, &self.baseline.end.run, disk)
     }
+}
+
+/// The files to which the command delivers its results: its new files, and those to which it appends records.
+///
+/// A log is no output. It gets the same lines whatever the state of the other files, or its last line follows their last change.
+/// The second rule also applies to a file outside of the directory that each run creates under a new name.
+fn outputs<'a>(baseline: &'a Baseline, repeated: &NextRun, second: &NextRun) -> Vec<&'a Path> {
+    let Baseline { old, new, appended, .. } = baseline;
+    let last_changes: BTreeMap<&Path, usize> = baseline
+        .steps()
+        .iter()
+        .enumerate()
+        .filter(|(_, it)| calls::is_change(it))
+        .map(|(at, it)| (&*it.path, at))
+        .collect();
+    let saved = baseline.saved_files().into_iter().filter(|it| !appended.contains(*it));
+    let commit = saved.filter_map(|it| last_changes.get(it)).max();
+    let is_early = |path: &Path| last_changes.get(path) < commit;
+    let has_records =
+        |path: &Path| repeated.additions.get(path) != second.additions.get(path) && is_early(path);
+    let created = baseline.uncompared_files().into_iter().filter(|it| !old.contains_key(*it));
+    let grown =
+        appended.iter().filter(|it| old.contains_key(*it) && new.contains_key(*it) && !baseline.is_cache(it));
+    let is_output = |path: &&Path| {
+        if appended.contains(*path) || second.appended.contains(*path) {
+            has_records(path)
+        } else {
+            !is_of_one_run(baseline, repeated, path) || is_early(path)
+        }
+    };
+    created.chain(grown.map(PathBuf::as_path)).filter(is_output).collect()
 }

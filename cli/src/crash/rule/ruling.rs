@@ -42,6 +42,8 @@ pub(in crate::crash) enum Gap {
     Append { is_read: bool },
     /// The next run makes it again, but needs none of its old contents.
     Rebuilt,
+    /// It is outside of the directory, and the next run rebuilds it. In the directory for caches, that run may also ignore it.
+    Cache,
     /// The next run overwrites it without reading it, but the command also saves another file.
     Overwritten,
     /// It is a store, and recovers to a version between two of its transactions.
@@ -93,7 +95,7 @@ impl Gap {
             Self::Rebuilt | Self::Varies | Self::SavedWithError => {
                 matches!(old, Some(FileState::File { len: 1.., .. }))
             }
-            Self::Append { .. } | Self::Commits | Self::LaterVersion => false,
+            Self::Append { .. } | Self::Cache | Self::Commits | Self::LaterVersion => false,
         }
     }
 
@@ -104,6 +106,9 @@ impl Gap {
             Self::Rebuilt => format!(
                 "the files that a crash can destroy, and that the next run makes from nothing: {files}. \
                  That is harmless for a cache, but loses any other data in them"
+            ),
+            Self::Cache => format!(
+                "the caches outside of this directory, which the next run rebuilds or ignores after a crash: {files}"
             ),
             Self::Overwritten => format!(
                 "the files that a crash can destroy, and that the next run overwrites without reading them: {files}. \

@@ -12,7 +12,7 @@ use super::blame::{Culprit, SUSPECTS_MAX};
 use super::causes::{self, Key, Tail};
 use super::results::Results;
 use crate::args::Fault;
-use crate::crash::baseline::{COMPARED, DIRECTORY};
+use crate::crash::baseline::{AREA, COMPARED};
 use crate::crash::mistake::Evidence;
 use crate::crash::node::NoVerdict;
 use crate::crash::points::Crash;
@@ -128,7 +128,7 @@ impl Results<'_> {
         }
         // The next run also depends on the files that are not compared, such as a journal.
         let is_new =
-            !open.is_empty() && self.comparison.judged.insert((fault, walk.state_of(DIRECTORY, plan).digest));
+            !open.is_empty() && self.comparison.judged.insert((fault, walk.state_of(AREA, plan).digest));
         if earlier.is_some() && !is_new {
             return Ok(());
         }
@@ -177,7 +177,7 @@ impl Results<'_> {
     ) -> Result<(), NoVerdict> {
         if self.is_spotless()
             && self.comparison.sources.first().is_some_and(|source| source.step <= step)
-            && self.comparison.copied.insert(walk.state_of(DIRECTORY, plan).digest)
+            && self.comparison.copied.insert(walk.state_of(AREA, plan).digest)
         {
             let scene = Scene::of_kill(self.baseline, walk, step).with_plan(walk, crash, plan);
             if let Some((path, gap)) = lost_copy(&scene, &self.judge.node, &self.comparison.sources)? {
@@ -233,6 +233,7 @@ impl Results<'_> {
 
     /// Notes that the rule cannot judge a file after this crash.
     pub(super) fn add_gap(&mut self, crash: Crash, gap: Gap, path: PathBuf) {
+        let gap = if self.baseline.is_cache(&path) && gap != Gap::Blocked { Gap::Cache } else { gap };
         if gap.forbids_pass(self.baseline.old.get(&path)) {
             self.comparison.doubtful.get_or_insert_with(|| (path.clone(), crash, gap));
         }
@@ -294,6 +295,7 @@ const fn runs_max(gap: Gap) -> Option<usize> {
         Gap::Append { is_read: false } => Some(3),
         Gap::Append { is_read: true } | Gap::Commits | Gap::Varies | Gap::Blocked => Some(32),
         Gap::Rebuilt
+        | Gap::Cache
         | Gap::Overwritten
         | Gap::SavedWithError
         | Gap::LaterVersion

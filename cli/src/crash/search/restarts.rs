@@ -8,7 +8,7 @@ use samestep_sim::crash::{Fill, Plan, map_in_order};
 
 use super::results::Results;
 use super::{PROGRESS_INTERVAL, gaps};
-use crate::crash::baseline::{Baseline, DIRECTORY};
+use crate::crash::baseline::{AREA, Baseline};
 use crate::crash::node::{NoVerdict, Node, Space, is_past};
 use crate::crash::points::{Pass, Point};
 use crate::crash::rule::restart::{Difference, Outcome, Restart};
@@ -22,8 +22,10 @@ pub(super) struct Restarts {
     pub(super) doubt: Option<String>,
     /// The first stale lock on which the next run fails, in words.
     pub(super) blocked: Option<String>,
-    /// Number of the distinct states. Only the first [`STATES_MAX`] get a run.
-    pub(super) state_count: usize,
+    /// The new and the appended files that these runs must restore.
+    pub(super) outputs: BTreeSet<PathBuf>,
+    /// Number of the distinct states.
+    state_count: usize,
 }
 
 /// Collects states until each job has one.
@@ -58,7 +60,9 @@ fn try_states(
     end: Option<Instant>,
 ) -> Result<Restarts, NoVerdict> {
     let (baseline, node) = (results.baseline, &results.judge.node);
-    let is_checked = |it: &&Path| results.comparison.covers(it) && !baseline.appended.contains(*it);
+    let is_checked = |it: &&Path| {
+        results.comparison.covers(it) && !baseline.appended.contains(*it) && !baseline.is_cache(it)
+    };
     let mut queue = Queue {
         baseline,
         node,
@@ -70,12 +74,13 @@ fn try_states(
         last_progress: Instant::now(),
         found: Restarts::default(),
     };
+    queue.found.outputs = queue.restart.outputs.iter().map(PathBuf::from).collect();
     let mut seen = BTreeSet::new();
     for pass in Pass::all(results.disk) {
         let mut walk = pass.walk(baseline);
         for step in pass.steps(baseline, points) {
             for (crash, plan) in pass.crashes(baseline, &mut walk, step) {
-                if seen.insert(walk.state_of(DIRECTORY, plan).digest) {
+                if seen.insert(walk.state_of(AREA, plan).digest) {
                     queue.add(|| {
                         Source::Scene(Scene::of_kill(baseline, &walk, step).with_plan(&walk, crash, plan))
                     })?;
@@ -96,7 +101,7 @@ fn try_states(
 impl<'a> Queue<'a> {
     fn add(&mut self, source: impl FnOnce() -> Source<'a>) -> Result<(), NoVerdict> {
         self.found.state_count += 1;
-        if self.found.state_count <= STATES_MAX && self.found.doubt.is_none() {
+        if self.found.doubt.is_none() {
             self.waiting.push(source());
         }
         if self.waiting.len() == self.jobs { self.run_waiting() } else { Ok(()) }
@@ -152,6 +157,12 @@ impl Restarts {
             Difference::Fails(ending) => {
                 format!("if {event}, the next run {ending}. {}", gaps::advice_on_check(baseline, None))
             }
+            Difference::Loses(path) => format!(
+                "if {event}, {}, and the next run does not restore it, because the other files show that the work is done. \
+                 Write and fsync that file and its directory before the command records its progress. {}",
+                scene.describe_file(&path),
+                gaps::advice_on_check(baseline, Some(&path))
+            ),
             Difference::Leaves(path, ending) => format!(
                 "if {event}, the next run leaves {} with other contents than it does without a crash{}. {}",
                 baseline.subject().show(&path),
@@ -161,6 +172,3 @@ impl Restarts {
         });
     }
 }
-
-/// Bounds the time of a pass. Most everyday commands have fewer than 50 states in their first round.
-pub(super) const STATES_MAX: usize = 256;

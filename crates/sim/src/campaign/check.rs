@@ -379,6 +379,7 @@ impl Check {
             crash_point_seeds: self.crash_point_seeds,
             lists_runs: announces_as.is_none(),
             jobs: environment.jobs.or(self.jobs).unwrap_or_else(jobs_of_machine),
+            other_regressions: Vec::new(),
             regressions: match &self.regressions {
                 Regressions::OfTest => test.regressions(),
                 Regressions::None => None,

@@ -106,6 +106,8 @@ pub(crate) struct CampaignPlan {
     pub(crate) jobs: usize,
     /// The regression file. Its runs are made before all others.
     pub(crate) regressions: Option<PathBuf>,
+    /// Further regression files that may belong to this test. Their runs are made too, but they never change.
+    pub(crate) other_regressions: Vec<PathBuf>,
     pub(crate) shrink_runs_max: u32,
     /// Maximum real time to shrink all failures together.
     pub(crate) shrink_time_max: Duration,
@@ -245,12 +247,12 @@ impl FailedRun {
             found.unshrunk = true;
             found.beside.clone_from(&now.beside);
         }
-        Saved::new(self.found.clone(), self.inputs.clone(), &self.failures[0].to_string(), facts)
+        Saved::new(self.found.clone(), self.inputs.clone(), &self.failures[0], facts)
     }
 
     /// The run that `replay` selects, in the format of a regression file.
     pub(crate) fn saved(&self) -> Saved {
-        Saved::new(self.replay.clone(), self.inputs.clone(), &self.failure().to_string(), self.facts.clone())
+        Saved::new(self.replay.clone(), self.inputs.clone(), self.failure(), self.facts.clone())
     }
 
     /// Its name in a report.

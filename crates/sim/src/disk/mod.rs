@@ -60,7 +60,7 @@ use tree::{InodeId, Tree};
 pub use config::{CrashConfiguration, DiskFaultRates, StorageConfiguration};
 pub(crate) use crash::CrashKind;
 pub use crash::plan::{Plan, Reach};
-pub use crash::states::{FileState, Scope, State as CrashState};
+pub use crash::states::{Area, FileState, Scope, State as CrashState};
 pub(crate) use direct::UserId;
 pub use direct::image::{DiskImage, Loss};
 pub use fault_budget::{DamageExtent, FaultBudget};

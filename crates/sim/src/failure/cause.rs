@@ -20,6 +20,12 @@ pub fn key_of_text(message: &str) -> String {
     panic_location(message).map_or_else(|| without_values(message), str::to_owned)
 }
 
+/// The [key](key_of_text) of a text without its secrets. Files store the hashes of such keys, and a new token must not
+/// change a cause.
+pub(crate) fn masked_key(message: &str) -> String {
+    key_of_text(&samestep_secrets::mask(message))
+}
+
 /// The location of the first panic that `message` quotes, such as from the standard error of a program.
 pub(super) fn panic_location(message: &str) -> Option<&str> {
     let (_, rest) = message.split_once("panicked at ")?;

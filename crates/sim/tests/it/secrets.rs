@@ -13,6 +13,8 @@ const KIND: &str = "FAILURE_KIND";
 const VARIABLES: [(&str, &str); 2] =
     [("API_TOKEN", "tulip-harbour"), ("DATABASE_URL", "pg://app:hunter2@db")];
 const SECRETS: [&str; 3] = ["tulip-harbour", "hunter2", "from-the-dotenv"];
+/// No rule takes this for a secret, and still it must not reach the regression file.
+const UNKNOWN: &str = "marigold";
 
 #[test]
 #[expect(
@@ -50,9 +52,12 @@ fn no_file_has_a_secret() {
         let files = files_below(top);
         for (name, text) in &files {
             assert!(!SECRETS.iter().any(|it| text.contains(it)), "{kind}, {name}: {text}");
+            assert!(name != "regressions.txt" || !text.contains(UNKNOWN), "{kind}: {text}");
         }
         for (wanted, part) in [
-            ("regressions.txt", "${API_TOKEN} ${DATABASE_URL_PASSWORD} ${SIGNING}"),
+            ("regressions.txt", ", cause "),
+            ("report.txt", "${API_TOKEN} ${DATABASE_URL_PASSWORD} ${SIGNING}"),
+            ("report.txt", UNKNOWN),
             ("report.txt", NAME),
             ("report.json", "${SIGNING}"),
             ("timeline.html", "${SIGNING}"),
@@ -68,7 +73,7 @@ fn no_file_has_a_secret() {
 }
 
 fn define(test: &mut Test, kind: &str) {
-    let (kind, message) = (kind.to_owned(), SECRETS.join(" "));
+    let (kind, message) = (kind.to_owned(), format!("{} {UNKNOWN}", SECRETS.join(" ")));
     assert!(kind != "setup", "{message}");
     let _server = test.node("server", 1, |node| async move {
         let (stream, _) = node.listen(80).await?.accept().await?;

@@ -169,6 +169,9 @@ impl Setup {
             ));
         }
         let node = self.config(settings)?;
+        if settings.service.ignores_global_sync {
+            self.node.ignore_global_sync();
+        }
         if settings.service.syncs_changes {
             self.node.sync_changes_of(ProgramId(self.program_count));
         }

@@ -167,6 +167,7 @@ impl World {
             DiskRequest::Unlink { path } => storage.remove(as_path(&path)).await?,
             DiskRequest::RemoveDirectory { path } => storage.remove_dir(as_path(&path)).await?,
             DiskRequest::SyncDirectory { path } => storage.sync_dir(as_path(&path)).await?,
+            DiskRequest::SyncAll if self.ignores_global_sync.get() => {}
             DiskRequest::SyncAll => {
                 sync_all(storage, Path::new(""), self.layer.as_ref().map(|_| Path::new(MARKS))).await?;
                 self.sync_remote_mounts().await?;

@@ -64,6 +64,8 @@ struct World {
     mounts: Rc<Mounts>,
     /// The programs whose changes are synced.
     syncing: Rc<RefCell<BTreeSet<ProgramId>>>,
+    /// See [`Service::ignores_global_sync`](crate::service::Service::ignores_global_sync).
+    ignores_global_sync: Rc<std::cell::Cell<bool>>,
     /// The owner of each file that has no other.
     owner: Owner,
 }
@@ -103,6 +105,7 @@ impl Node {
                 layer,
                 mounts: Rc::new(mounts),
                 syncing: Rc::default(),
+                ignores_global_sync: Rc::default(),
                 owner,
             },
         }
@@ -113,6 +116,10 @@ impl Node {
         shares.extend(paths);
         shares.sort();
         shares.dedup_by(|below, above| below.starts_with(above));
+    }
+
+    pub(crate) fn ignore_global_sync(&self) {
+        self.world.ignores_global_sync.set(true);
     }
 
     pub(crate) fn sync_changes_of(&self, program: ProgramId) {

@@ -71,7 +71,8 @@ pub(in crate::campaign) fn replace(
 ) -> Result<(), RegressionsError> {
     let _alone = exclude_others(path)?;
     let is_known = *before != saved.replay && read(path)?.contains(&saved.replay);
-    let text = read_text(path)?.ok_or_else(|| io::Error::from(ErrorKind::NotFound))?;
+    // The line can be from another file.
+    let Some(text) = read_text(path)? else { return Ok(()) };
     let mut replaced = String::with_capacity(text.len());
     for line in text.split_inclusive('\n') {
         if without_comment(line).parse().is_ok_and(|run: Replay| run == *before) {
@@ -124,9 +125,15 @@ mod tests {
     use super::{RegressionsError, Saved, add, read, replace};
     use crate::campaign::replay_line::Replay;
     use crate::campaign::replay_line::inputs::Inputs;
+    use crate::failure::Failure;
 
-    fn saved(replay: &Replay, message: &str) -> Saved {
-        Saved::new(replay.clone(), Inputs::default(), message, None)
+    fn saved(replay: &Replay, name: &str) -> Saved {
+        Saved::new(
+            replay.clone(),
+            Inputs::default(),
+            &Failure::Check { name: name.into(), message: "hunter2".into() },
+            None,
+        )
     }
 
     #[test]
@@ -209,7 +216,10 @@ mod tests {
         assert!(add(&path, &saved(&first, "5 are lost")).unwrap());
         replace(&path, &first, &saved(&least, "1 is lost")).unwrap();
         let text = std::fs::read_to_string(&path).unwrap();
-        assert_eq!(text, format!("3 # mine\n# a remark\n{least} # 1 is lost\n"));
+        assert_eq!(
+            text,
+            format!("3 # mine\n# a remark\n{least} # 1 is lost, cause {}\n", saved(&least, "1 is lost").key)
+        );
         // If the file already has the shrunk run, the other run is removed.
         assert!(add(&path, &saved(&first, "5 are lost")).unwrap());
         replace(&path, &first, &saved(&least, "1 is lost")).unwrap();

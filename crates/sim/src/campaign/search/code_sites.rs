@@ -123,6 +123,11 @@ impl SiteCorpus {
         let is_due = self.is_survey_due(runs);
         let Some(sample) = self.sample.take_if(|_| is_due) else { return };
         let report = scenario.run(&Request { is_survey: true, ..sample.request }).report;
+        // A survey that was cut short has another hash, and says nothing about the program.
+        if report.diagnostics.abandoned.is_some() {
+            self.next_survey = 2 * runs;
+            return;
+        }
         self.is_noticed = report.hash != sample.hash;
         self.add_counts(&report.code_sites);
         if !self.is_surveyed() && !self.is_noticed {
@@ -160,8 +165,8 @@ impl SiteCorpus {
         if !is_new || scenario.run(&unstalled.request()).cause() != outcome.cause() {
             return None;
         }
-        let outcome =
-            Some(scenario.run(&plain.request())).filter(|other| other.cause() != outcome.cause())?;
+        let is_other = |other: &Outcome| other.abandoned().is_none() && other.cause() != outcome.cause();
+        let outcome = Some(scenario.run(&plain.request())).filter(is_other)?;
         self.is_noticed = true;
         Some((plain, outcome))
     }

@@ -13,7 +13,6 @@ use crate::campaign::search::Campaign;
 use crate::campaign::search::points::shorten_story;
 use crate::campaign::shrink::{Limits, Shrunk, needs, shrink_best};
 use crate::campaign::{CAUSES_SHOWN_MAX, FailedRun};
-use crate::failure::cause::key_of_text;
 use crate::failure::limit::is_stop_requested;
 use crate::failure::note::NoteKind;
 use crate::failure::rank::Rank;
@@ -256,7 +255,7 @@ impl Campaign<'_> {
 /// Whether `run` repeats this line, with its error and with no more faults. Shrinking it again would gain nothing.
 fn fails_as_before(run: &FailedRun, saved: &Saved) -> bool {
     saved.replay == run.replay
-        && key_of_text(&saved.message) == key_of_text(&run.saved().message)
+        && saved.key == run.saved().key
         && saved.facts.as_ref().zip(run.facts.as_ref()).is_some_and(|(then, now)| now.faults <= then.faults)
 }
 

@@ -62,6 +62,8 @@ pub struct Search {
     pub shard: (usize, usize),
     pub jobs: Option<usize>,
     pub regressions: PathBuf,
+    /// Further regression files that may belong to the test. The search runs their lines, and does not change them.
+    pub other_regressions: Vec<PathBuf>,
     pub shrink_budget: ShrinkBudget,
     pub stops_at_first_failure: bool,
     /// Whether most runs are short, if the clients allow that.
@@ -154,8 +156,11 @@ impl Search {
         save: &dyn Fn(Findings),
         define: &(dyn Fn(&mut Test) + Sync),
     ) -> Result<Findings, Box<dyn Error>> {
-        let saved = regressions::read_lines(&self.regressions)
-            .map_err(|error| format!("{}: {}", self.regressions.display(), with_causes(&error)))?;
+        let mut saved = Vec::new();
+        for path in [&self.regressions].into_iter().chain(&self.other_regressions) {
+            let lines = regressions::read_lines(path);
+            saved.extend(lines.map_err(|error| format!("{}: {}", path.display(), with_causes(&error)))?);
+        }
         let directory = &FailureDirectory::for_search(output.directory.clone(), &output.subject);
         directory.removal_note().into_iter().for_each(print_now);
         let scenario = test_scenario(define);
@@ -271,6 +276,7 @@ impl Search {
             lists_runs: false,
             jobs: self.jobs.unwrap_or_else(jobs_of_machine),
             regressions: Some(self.regressions),
+            other_regressions: self.other_regressions,
             shrink_runs_max,
             shrink_time_max,
             announcement: Some(Announcement::Headline),

@@ -37,7 +37,7 @@ pub fn replay(
 ) -> Result<(ExplainedRun, Option<FixCheck>), Box<dyn Error>> {
     let mut saved = Saved::parse(line)?;
     saved.adapt(|| Members::defined_by(define));
-    let has_failed = !saved.message.is_empty() || saved.inputs != Inputs::default();
+    let has_failed = !saved.title.is_empty() || saved.inputs != Inputs::default();
     let scenario = test_scenario(define);
     let request = request_with_events(&saved.replay);
     // This spares a failed run its repetition, but would delay the logs.
@@ -126,15 +126,15 @@ pub fn inspect(line: &str, define: &(dyn Fn(&mut Test) -> Inspection + Sync)) ->
 
 /// Adds the failure to a regression file, unless that has its run.
 pub fn save(line: &str, path: &Path) -> Result<(), Box<dyn Error>> {
-    Ok(regressions::add(path, &Saved::parse(line)?).map(drop)?)
+    Ok(regressions::add(path, &Saved::parse(line)?.without_message()).map(drop)?)
 }
 
 /// `None` unless the run has failed.
 pub(super) fn saved_line(replay: &Replay, outcome: &Outcome) -> Option<String> {
-    let failure = outcome.failure().filter(|_| outcome.abandoned().is_none())?.to_string();
+    let failure = outcome.failure().filter(|_| outcome.abandoned().is_none())?;
     let replay = Replay { config: Some(outcome.config), ..replay.clone() };
     Some(
-        Saved::new(replay, Inputs::of_run(&outcome.report.diagnostics), &failure, Facts::of(outcome))
+        Saved::new(replay, Inputs::of_run(&outcome.report.diagnostics), failure, Facts::of(outcome))
             .to_string(),
     )
 }
@@ -147,10 +147,10 @@ pub(super) fn changes(saved: &Saved, outcome: &Outcome) -> Vec<Note> {
                 .to_owned(),
         );
     }
-    if outcome.failure().is_some() && !saved.message.is_empty() && !saved.is_back_in(outcome) {
+    if outcome.failure().is_some() && !saved.title.is_empty() && !saved.is_back_in(outcome) {
         changes.insert(format!(
             "this failure has a different cause than the saved one, which was: {}",
-            saved.message
+            saved.title
         ));
     }
     changes.into_iter().map(|change| NoteKind::Warning.note(change)).collect()

@@ -125,6 +125,7 @@ impl Disk {
     /// A call that changes the disk, in words.
     fn describe(&self, operation: &Operation) -> String {
         let call = match operation.request.kind() {
+            DiskOperation::Open if !self.creates(&operation.request) => "an open of",
             DiskOperation::Open => "the creation of",
             DiskOperation::Write => "a write to",
             DiskOperation::Sync => "a sync of",

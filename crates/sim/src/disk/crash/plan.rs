@@ -7,9 +7,9 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use super::states::{Scope, States};
+use super::states::{Area, Scope, States};
 use super::{CrashKind, Survivor};
 use crate::disk::contents::{Contents, Fate};
 use crate::disk::operation::Request;
@@ -141,9 +141,10 @@ impl Disk {
 
     /// The plans in which one directory loses its unsynced entries, and all else survives. Only `top` and the directories
     /// below it take part.
-    pub(super) fn directory_plans(&self, top: &Path, reach: Reach) -> Vec<Plan> {
-        let inside = self.tree.below(top).into_iter().map(|(_, inode)| inode);
-        let mut unseen: BTreeSet<InodeId> = inside.chain(self.tree.peek(top)).collect();
+    pub(super) fn directory_plans(&self, area: &Area, reach: Reach) -> Vec<Plan> {
+        let inside = area.entries(&self.tree).into_iter().map(|(_, inode)| inode);
+        let tops = area.trees.keys().filter(|top| area.contains(top)).filter_map(|top| self.tree.peek(top));
+        let mut unseen: BTreeSet<InodeId> = inside.chain(tops).collect();
         let changed = self.tree.changed_directories().rev().filter(|inode| unseen.remove(inode));
         let chosen =
             changed.enumerate().filter(|(age, inode)| *age < reach.files || reach.whole_file == Some(*inode));
@@ -179,7 +180,8 @@ impl Disks {
         };
         let disk = &mut self.nodes[node.0 as usize];
         disk.catch_up(kernel, &mut self.corruption);
-        let (mut states, mut seen) = (States::new(Scope::Below(PathBuf::new())), BTreeSet::new());
+        let (mut states, mut seen) =
+            (States::new(Scope::Within(Area::below(Path::new("")))), BTreeSet::new());
         let mut plans = states.plans(disk, reach);
         plans.retain(|plan| seen.insert(states.after(disk, *plan).digest));
         disk.next_crash = Some(CrashKind::Planned(plans[index.min(plans.len() - 1)]));

@@ -15,10 +15,37 @@ use crate::disk::tree::{InodeId, Tree};
 /// The entries in which two states can differ.
 #[derive(Clone, Debug)]
 pub enum Scope {
-    /// All below a directory.
-    Below(PathBuf),
     /// Only these.
     Paths(Vec<PathBuf>),
+    /// All that the area contains.
+    Within(Area),
+}
+
+/// A set of directory trees, from which inner trees can be excluded.
+#[derive(Clone, Debug)]
+pub struct Area {
+    /// Whether each tree belongs to the area. The innermost tree decides, and a path in none of them is outside.
+    pub trees: BTreeMap<PathBuf, bool>,
+}
+
+impl Area {
+    /// The tree at `top`.
+    pub fn below(top: &Path) -> Self {
+        Self { trees: [(top.to_owned(), true)].into() }
+    }
+
+    /// Whether this path of the disk is in the area.
+    pub fn contains(&self, path: &Path) -> bool {
+        path.ancestors().find_map(|it| self.trees.get(it)) == Some(&true)
+    }
+
+    /// The entries of a disk in the area. The top of an outermost tree is none.
+    pub(in crate::disk) fn entries(&self, tree: &Tree) -> Vec<(PathBuf, InodeId)> {
+        let is_outermost =
+            |top: &&PathBuf| !top.ancestors().skip(1).any(|it| self.trees.get(it) == Some(&true));
+        let tops = self.trees.keys().filter(|top| self.trees[*top]).filter(is_outermost);
+        tops.flat_map(|top| tree.below(top)).filter(|(path, _)| self.contains(path)).collect()
+    }
 }
 
 /// The type and the contents of an entry.
@@ -152,8 +179,8 @@ impl States {
             let time = |inode| if self.has_times { time_key_of(tree, inode) } else { 0 };
             let entry = |path: &Path, inode| (key_of(tree, path, inode) ^ time(inode), inode);
             let entries = match &self.scope {
-                Scope::Below(top) => {
-                    tree.below(top).iter().map(|(path, inode)| entry(path, Some(*inode))).collect()
+                Scope::Within(area) => {
+                    area.entries(tree).iter().map(|(path, inode)| entry(path, Some(*inode))).collect()
                 }
                 Scope::Paths(paths) => paths.iter().map(|path| entry(path, tree.peek(path))).collect(),
             };

@@ -147,7 +147,8 @@ impl Reporter {
                 Report::Warning { message, stack } => self.warn(&message, &stack),
                 Report::Refused { call, errno, is_probed } => self.warn_of_refusal(&call, errno, is_probed),
                 Report::Survivor(name) => self.note_unrecorded(&format!(
-                    "the later work of {name:?}, which still runs in the background when the command exits"
+                    "{} {name:?}, which still runs in the background when the command exits",
+                    crate::service::SURVIVOR
                 )),
                 Report::RefusedRing => self.warn_of_refused_ring(),
                 Report::Ticked { thread, wait, time, stack } => {
@@ -176,6 +177,14 @@ impl Reporter {
                 Report::Discarded(signal) => _ = self.discarded.insert(signal),
                 Report::File(path) => {
                     self.simulator.iter().for_each(|it| it.note_file(OsStr::from_bytes(&path).as_ref()));
+                }
+                Report::Launch { arguments, environment } => {
+                    self.simulator.iter().for_each(|it| it.note_launch(&arguments, &environment));
+                }
+                Report::VariableFile(path) => {
+                    self.simulator
+                        .iter()
+                        .for_each(|it| it.note_variable_file(OsStr::from_bytes(&path).as_ref()));
                 }
                 Report::OpenFailed { path, errno } => {
                     let failed = self.failed_open.insert(FailedOpen { path, errno, is_last_step: true });
@@ -206,6 +215,8 @@ impl Reporter {
         if matches!(
             report,
             Report::File(_)
+                | Report::Launch { .. }
+                | Report::VariableFile(_)
                 | Report::Warning { .. }
                 | Report::Refused { .. }
                 | Report::Unsupported { .. }

@@ -23,7 +23,7 @@ pub(super) struct Entry {
     start: Option<u64>,
     /// The causes of the run's failures, except for known failures.
     pub(super) causes: Vec<String>,
-    /// The messages of its known failures, without their values.
+    /// The keys of the messages of its known failures.
     pub(super) known: Vec<String>,
     pub(super) effects: Vec<(NodeId, Effect)>,
 }

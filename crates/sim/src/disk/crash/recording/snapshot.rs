@@ -8,7 +8,7 @@ use samestep_provider_traits::{Access, Creation, NewEntry};
 use super::SECTOR_BYTES;
 use crate::disk::ImageEntry;
 use crate::disk::contents::{Contents, Fate};
-use crate::disk::crash::states::{FileState, hash_of, key_of, time_key_of};
+use crate::disk::crash::states::{Area, FileState, hash_of, key_of, time_key_of};
 use crate::disk::operation::Request;
 use crate::disk::tree::Tree;
 
@@ -41,15 +41,15 @@ enum Use {
 }
 
 impl Snapshot {
-    /// The entries below `top`.
-    pub fn files(&self, top: &Path) -> BTreeMap<PathBuf, FileState> {
+    /// The entries in an area.
+    pub fn files(&self, area: &Area) -> BTreeMap<PathBuf, FileState> {
         let state = |inode| FileState::of(&self.0, Some(inode), Fate::Kept, true);
-        self.0.below(top).into_iter().map(|(path, inode)| (path, state(inode))).collect()
+        area.entries(&self.0).into_iter().map(|(path, inode)| (path, state(inode))).collect()
     }
 
-    /// The paths of the entries below `top`.
-    pub fn paths(&self, top: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-        self.0.below(top).into_iter().map(|(path, _)| path)
+    /// The paths of the entries in an area.
+    pub fn paths(&self, area: &Area) -> impl Iterator<Item = PathBuf> + use<> {
+        area.entries(&self.0).into_iter().map(|(path, _)| path)
     }
 
     /// Whether it has an entry at this path.

@@ -8,7 +8,7 @@ use super::snapshot::Snapshot;
 use super::{Event, Recording, SECTOR_BYTES};
 use crate::disk::contents::Fate;
 use crate::disk::crash::plan::{Plan, Reach};
-use crate::disk::crash::states::{FileState, Scope, State, States};
+use crate::disk::crash::states::{Area, FileState, Scope, State, States};
 use crate::disk::fault_budget::CorruptionMap;
 use crate::disk::operation::Operation;
 use crate::disk::{Disk, DiskDue, DiskModel, Disks, StorageConfiguration};
@@ -30,7 +30,7 @@ pub struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    /// Begins before the first step. The states of [`Scope::Below`] also differ in modification times.
+    /// Begins before the first step. The states of [`Scope::Within`] also differ in modification times.
     pub fn new(recording: &'a Recording, scope: Scope) -> Self {
         let mut kernel = Kernel::new(Choices::drawn(0), Trace::new(&Keep::Hash, false), FaultLog::counting());
         let mut disks = Disks::new(StorageConfiguration::default().sector_bytes(SECTOR_BYTES));
@@ -45,7 +45,7 @@ impl<'a> Walk<'a> {
     /// Adds a scope, which gets the next index.
     #[must_use]
     pub fn and(mut self, scope: Scope) -> Self {
-        let has_times = matches!(scope, Scope::Below(_));
+        let has_times = matches!(scope, Scope::Within(_));
         let mut states = States::new(scope);
         states.has_times = has_times;
         self.states.push(states);
@@ -117,10 +117,10 @@ impl<'a> Walk<'a> {
         plans
     }
 
-    /// The power cuts in which one directory of the tree at `top` loses its unsynced entries, after [`Plan::KEEPS_ALL`].
-    pub fn directory_plans(&self, top: &Path, reach: Reach) -> Vec<Plan> {
+    /// The power cuts in which one directory of the `area` loses its unsynced entries, after [`Plan::KEEPS_ALL`].
+    pub fn directory_plans(&self, area: &Area, reach: Reach) -> Vec<Plan> {
         assert!(self.disk.journal.is_none(), "a journal keeps the order of all directories");
-        self.disk.directory_plans(top, reach)
+        self.disk.directory_plans(area, reach)
     }
 
     /// The path of the directory whose entries a plan loses.

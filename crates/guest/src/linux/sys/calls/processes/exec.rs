@@ -1,5 +1,6 @@
 //! execve(2). The kernel loads the file itself, because a real execve would drop its handlers and its memory.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
@@ -21,7 +22,7 @@ use crate::linux::sys::calls::signals::{SIGSEGV, crash};
 use crate::linux::sys::calls::waiting::{OnSignal, wait};
 use crate::linux::sys::calls::{errno, memory, require_executable};
 use crate::linux::sys::machine::{self, context, counters, fibers};
-use crate::linux::wire::{Errno, FileType, ProcessStep, SdkVariable, Stat};
+use crate::linux::wire::{Errno, FileType, ProcessStep, Report, SdkVariable, Stat};
 
 /// The reason why a file cannot be run: an error number for the program, and words for the test.
 struct Refusal {
@@ -82,6 +83,11 @@ pub(crate) fn execveat(
     let mut capacity = TEXTS_BYTES_MAX;
     let (arguments, environment) =
         (read_texts(arguments, &mut capacity)?, read_texts(environment, &mut capacity)?);
+    let added = with_kernel(|kernel| {
+        let inherited: BTreeSet<_> = kernel.process.environment.iter().collect();
+        environment.iter().filter(|it| !inherited.contains(it)).cloned().collect()
+    });
+    process::report(Report::Launch { arguments: arguments.clone(), environment: added });
     let between_steps = |step| delays::after_step(step, || ());
     execute(Launch { path, arguments, environment }, between_steps).map_err(|refusal| refusal.errno)
 }
@@ -96,6 +102,9 @@ pub(in crate::linux::sys) fn execute_first(path: &[u8]) -> Result<(), String> {
     let path = if path.contains(&b'/') { path.to_vec() } else { search(path, &environment)? };
     let has_root = with_kernel(|kernel| kernel.node.root.is_some());
     let is_service = with_kernel(|kernel| kernel.node.identity.is_service);
+    // The command has already declared the secrets in the variables of a service.
+    let added = if is_service { Vec::new() } else { environment.clone() };
+    process::report(Report::Launch { arguments: arguments.clone(), environment: added });
     execute(Launch { path, arguments, environment }, drop).map_err(|Refusal { errno, reason, remedy }| match remedy
     {
         Some(remedy) => format!("{reason}; {remedy}"),
