@@ -203,7 +203,7 @@ pub fn check_subcommand() -> Option<ExitCode> {
         #[cfg(target_os = "linux")]
         return Some(request.answer(node::run(&request, &words)));
         #[cfg(not(target_os = "linux"))]
-        return Some(request.answer(Err(format!("{words:?} needs Linux for them"))));
+        return Some(request.answer(Err(format!("{}: {words:?} needs Linux", NodeRequest::NO_SIMULATOR))));
     }
     cli::command::is_addressed().then(check_main)
 }

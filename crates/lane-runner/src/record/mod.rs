@@ -75,6 +75,9 @@ pub(crate) struct Coverage {
     /// Whether the command has printed nothing, and has written only files that are not compared.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) misses_all_output: bool,
+    /// Whether the command has failed on a node, although the machine can simulate it and the user has not declined that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) misses_simulation: bool,
 }
 
 /// Description of a machine.

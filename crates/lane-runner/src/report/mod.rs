@@ -70,9 +70,11 @@ impl<'a> Judged<'a> {
         for lane in &lanes {
             summary.handle_verdict(&lane.verdict);
         }
-        let mut coverages = record.parts.iter().filter_map(|part| part.coverage.as_ref());
-        if summary.failed == 0 && coverages.any(|coverage| coverage.misses_all_output) {
+        let coverages = || record.parts.iter().filter_map(|part| part.coverage.as_ref());
+        if summary.failed == 0 && coverages().any(|coverage| coverage.misses_all_output) {
             summary.gap = Some(Gap::NoOutput);
+        } else if summary.failed == 0 && coverages().any(|coverage| coverage.misses_simulation) {
+            summary.gap = Some(Gap::NoSimulation);
         }
         Self { record, setting, lanes, summary }
     }
@@ -176,6 +178,11 @@ pub(crate) enum Gap {
          PATH`, or pass `--compare exit-code`"
     )]
     NoOutput,
+    #[error(
+        "the simulated runs failed, so the date, the host name and the user were not varied: `--show 0 --simulated` shows \
+         the failure, and `--native` accepts the native runs alone"
+    )]
+    NoSimulation,
 }
 
 impl Summary {

@@ -69,6 +69,9 @@ pub struct NodeRequest {
 }
 
 impl NodeRequest {
+    /// Begins the refusal of a machine that can simulate no command at all.
+    pub const NO_SIMULATOR: &str = "there is no simulator";
+
     /// The request for a run in the new and empty `directory`.
     pub(crate) fn new(node: Node, directory: &Path) -> io::Result<Self> {
         Ok(Self {

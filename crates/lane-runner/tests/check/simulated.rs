@@ -95,13 +95,36 @@ fn a_pass_says_how_far_the_simulated_runs_went() {
     ran.check(0, &["simulated: 3 runs agree"]);
     assert!(!ran.stdout.contains(unvaried) && !ran.stdout.contains("perhaps"), "{ran}");
     project.check("--native -- uname -n").check(0, &[unvaried, "but `--native` turns them off\n"]);
+    // No node has the name of this host.
+    let refuses = "-- sh -c 'test $(uname -n) = $(cat $OUTSIDE/host)";
+    project.shell("uname -n >../host");
     project
-        .check("-- sh -c 'echo text >$OUTSIDE/text'")
-        .check(0, &[unvaried, "a run on a node failed: exited with ", "Read-only file system"]);
-    project.check("-- sh -c 'touch $OUTSIDE/file 2>/dev/null && echo touched; true'").check(
+        .check(&format!("{refuses}'"))
+        .check(1, &[unvaried, "a run on a node failed: exited with ", "`--native` accepts"]);
+    project.check(&format!("--native {refuses}'")).check(0, &[unvaried]);
+    project.check(&format!("{refuses} && echo native; true'")).check(
         0,
         &["perhaps a part of the command: its simulated runs differ from the native ones in line 2"],
     );
+}
+
+#[test]
+fn a_simulated_run_changes_private_copies_of_outside_files_as_a_native_run_changes_the_files() {
+    require!(support());
+    let project = Project::after(
+        "mkdir -p ../cache/a/b ../cache/empty; cd ../cache; seq 3 | tee a/b/c a/d >e; ln -s e link",
+    );
+    let script = "set -e; cd $OUTSIDE/cache; echo 4 >>link; mv a moved; echo 5 >>moved/b/c; rm moved/d; rmdir empty
+        rmdir moved 2>/dev/null || echo full; mkdir -p new/deep; ln e new/hard; chmod 600 e; echo 6 >new/next; mv new/next moved/b/f
+        mv e $TMPDIR/e; cat $TMPDIR/e; sync; find . -printf '%p %y %m\\n' | LC_ALL=C sort; cat new/hard moved/b/*; rm -r moved; ls";
+    std::fs::write(project.outside("project/script"), script).unwrap();
+    let state = || project.shell("find ../cache -printf '%p %m %s %T@\\n' | sort").stdout;
+    let before = state();
+    let simulated = project.show("--simulated -- sh script");
+    assert_eq!(state(), before);
+    simulated.check(0, &["stdout| full\n", "./moved/b/f f"]);
+    assert_eq!(simulated.stdout, project.show("-- sh script").stdout);
+    project.check("-- sh -ec 'echo 1 >$OUTSIDE/stamp; date -u +%Y'").check(1, &["differs with the date"]);
 }
 
 #[test]

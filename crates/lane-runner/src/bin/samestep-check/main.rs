@@ -23,5 +23,5 @@ fn main() -> ExitCode {
 
 #[cfg(not(target_os = "linux"))]
 fn run(_: &NodeRequest, _: &[std::ffi::OsString]) -> Result<u8, String> {
-    Err("they need Linux".to_owned())
+    Err(format!("{}: they need Linux", NodeRequest::NO_SIMULATOR))
 }

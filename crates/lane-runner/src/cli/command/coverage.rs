@@ -10,6 +10,7 @@ use crate::command::guard::Guard;
 use crate::command::job::{Compare, Job};
 use crate::command::written::Written;
 use crate::record::Coverage;
+use crate::run::simulator::NodeRequest;
 use crate::verdict::simulation::Simulation;
 
 /// The facts of a check that are known before its runs.
@@ -20,6 +21,8 @@ pub(super) struct Scope<'a> {
     pub(super) ignored: Vec<PathBuf>,
     /// Whether the check reads or writes an entry of a lock file.
     pub(super) is_locked: bool,
+    /// Whether the user has turned the simulated runs off.
+    pub(super) is_native: bool,
 }
 
 /// Adds the files that a run has written to the file `journal`.
@@ -50,6 +53,8 @@ impl Scope<'_> {
         }
         Coverage {
             misses_all_output,
+            misses_simulation: !self.is_native
+                && matches!(simulation, Some(Simulation::Unavailable { why }) if !why.contains(NodeRequest::NO_SIMULATOR)),
             compared: self.compared(&written),
             not_compared: self.not_compared(&written),
             not_varied: [not_simulated(simulation), self.not_varied(&written)].concat(),

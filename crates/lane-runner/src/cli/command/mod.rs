@@ -73,8 +73,9 @@ fn is_subcommand() -> bool {
 
 fn check_subject(mut subject: Subject, mut runs: Runs) -> Result<CheckOutcome, Box<dyn Error>> {
     let given_name = runs.name.take();
+    let is_native = runs.native;
     let simulator =
-        if runs.native { Simulator::Missing("`--native` turns them off") } else { Simulator::Commands };
+        if is_native { Simulator::Missing("`--native` turns them off") } else { Simulator::Commands };
     let args = RunArgs::from(runs);
     if args.bless && subject.compare == Compare::Files && subject.outputs.is_empty() {
         return Err("the lock file would cover only the exit code: name the files with `--output`".into());
@@ -130,6 +131,7 @@ fn check_subject(mut subject: Subject, mut runs: Runs) -> Result<CheckOutcome, B
     let scope = Scope {
         job: lane.job(),
         guard: lane.guard(),
+        is_native,
         ignored: listing.products.iter().filter(|name| !products.contains(name)).cloned().collect(),
         is_locked: args.bless || lock_file.lock().is_some_and(|lock| lock.entry(lane.name()).is_some()),
     };

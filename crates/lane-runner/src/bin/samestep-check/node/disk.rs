@@ -35,7 +35,8 @@ impl HostDisk {
             Ok(_) if creation == Creation::New => return Err(ErrorKind::AlreadyExists.into()),
             Ok(found) if !found.is_file() => return Err(ErrorKind::InvalidInput.into()),
             Ok(_) if !is_writable && (writes || creation == Creation::Empty) => {
-                return Err(ErrorKind::ReadOnlyFilesystem.into());
+                self.mounts.writable(path, &self.inodes)?;
+                return self.open_file(path, options);
             }
             Ok(found) if creation == Creation::Empty => {
                 fs::File::create(&real)?;
@@ -46,7 +47,7 @@ impl HostDisk {
                 let mut new = fs::File::options();
                 new.read(true).write(true).create_new(true).mode(options.mode_bits());
                 let file = Rc::new(self.create(path, |real| new.open(real))?);
-                return Ok(HostFile { file, inodes: Rc::clone(&self.inodes), is_writable });
+                return Ok(HostFile { file, inodes: Rc::clone(&self.inodes), is_writable: true });
             }
             _ => {}
         }
@@ -56,7 +57,7 @@ impl HostDisk {
 
     /// Adds, removes or replaces the directory entry at `path`.
     fn change_entry<T>(&self, path: &Path, change: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
-        let real = self.mounts.writable(path)?;
+        let real = self.mounts.writable_entry(path, &self.inodes)?;
         let result = change(&real)?;
         self.inodes.handle_change(&real.parent().unwrap_or(&real).metadata()?, None);
         Ok(result)
@@ -64,7 +65,18 @@ impl HostDisk {
 
     fn change_both(&self, paths: [&Path; 2], flags: RenameFlags) -> io::Result<()> {
         self.change_entry(paths[0], |from| {
-            self.change_entry(paths[1], |to| Ok(renameat_with(CWD, from, CWD, to, flags)?))
+            self.change_entry(paths[1], |to| {
+                // A placeholder must not leave the overlay.
+                if self.mounts.is_in_overlay(from) != self.mounts.is_in_overlay(to) {
+                    let (inner, real) =
+                        if self.mounts.is_in_overlay(from) { (paths[0], from) } else { (paths[1], to) };
+                    if real.is_dir() {
+                        return Err(rustix::io::Errno::XDEV.into());
+                    }
+                    self.mounts.writable(inner, &self.inodes)?;
+                }
+                Ok(renameat_with(CWD, from, CWD, to, flags)?)
+            })
         })
     }
 
@@ -86,13 +98,10 @@ impl HostDisk {
             NewEntry::Symlink { target } => self.create(path, |real| symlink(target, real)),
             NewEntry::Fifo { mode } => special(FileType::Fifo, mode),
             NewEntry::Socket { mode } => special(FileType::Socket, mode),
-            NewEntry::HardLink { original } => match self.mounts.resolve(&original)? {
-                HostPath { path: original, is_writable: true } => {
-                    self.change_entry(path, |real| fs::hard_link(original, real))
-                }
-                // The link would make a file of this machine writable.
-                _ => Err(rustix::io::Errno::XDEV.into()),
-            },
+            NewEntry::HardLink { original } => {
+                let original = self.mounts.writable(&original, &self.inodes)?;
+                self.change_entry(path, |real| fs::hard_link(original, real))
+            }
             _ => Err(ErrorKind::Unsupported.into()),
         }
     }
@@ -102,19 +111,21 @@ impl HostDisk {
         if !real.symlink_metadata()?.is_dir() {
             return Err(ErrorKind::NotADirectory.into());
         }
-        // sync(2) walks the whole disk.
-        if self.mounts.is_covered(&real) {
-            return Ok(Vec::new());
-        }
-        let entry =
-            |entry: fs::DirEntry| Ok(DirEntry { kind: kind(entry.file_type()?), name: entry.file_name() });
+        let entry = |entry: fs::DirEntry| {
+            let original = Some(self.mounts.behind(entry.path())).filter(|it| *it != entry.path());
+            let found = original.and_then(|it| it.symlink_metadata().ok());
+            Ok(DirEntry {
+                kind: kind(found.map_or(entry.file_type()?, |it| it.file_type())),
+                name: entry.file_name(),
+            })
+        };
         let mut entries = real.read_dir()?.map(|found| entry(found?)).collect::<io::Result<Vec<_>>>()?;
         entries.sort();
         Ok(entries)
     }
 
     fn apply(&self, path: &Path, attributes: Attributes) -> io::Result<()> {
-        let real = self.mounts.writable(path)?;
+        let real = self.mounts.writable(path, &self.inodes)?;
         let found = real.symlink_metadata()?;
         if let Some(mode) = attributes.mode {
             // chmod(2) would follow the link.
@@ -143,7 +154,7 @@ impl StorageProvider for HostDisk {
     }
 
     fn create_dir_all(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
-        ready(self.mounts.writable(path).and_then(fs::create_dir_all))
+        ready(self.mounts.writable(path, &self.inodes).and_then(fs::create_dir_all))
     }
 
     fn create_entry(&self, path: &Path, entry: NewEntry) -> impl Future<Output = io::Result<()>> + use<> {

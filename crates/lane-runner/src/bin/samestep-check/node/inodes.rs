@@ -60,6 +60,13 @@ impl Inodes {
         self.handle_change(real, None);
     }
 
+    /// Gives a private copy the number and the time of its original.
+    pub(super) fn handle_copy(&self, original: &fs::Metadata, copy: &fs::Metadata) {
+        let inode = self.inode(original);
+        let modified = if original.is_dir() { SystemTime::UNIX_EPOCH } else { inode.modified };
+        self.known.borrow_mut().insert(key(copy), Inode { modified, ..inode });
+    }
+
     /// Sets the modification time of a file. `None` is the present time.
     pub(super) fn handle_change(&self, real: &fs::Metadata, time: Option<SystemTime>) {
         let inode = Inode { modified: time.unwrap_or_else(|| self.clock.wall_clock()), ..self.inode(real) };

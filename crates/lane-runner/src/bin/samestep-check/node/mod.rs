@@ -4,6 +4,7 @@ mod disk;
 mod file;
 mod inodes;
 mod mounts;
+mod overlay;
 mod providers;
 
 use std::ffi::OsString;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use std::{env, io};
 
 use rustix::fs::Mode;
+use samestep_guest::service::Service;
 use samestep_guest::{Program, RunError};
 use samestep_lane_runner::NodeRequest;
 use samestep_memory_providers::MemoryWorld;
@@ -35,7 +37,7 @@ pub(crate) fn run(request: &NodeRequest, words: &[OsString]) -> Result<u8, Strin
         Err(RunError::Exited { code, .. }) => Ok(code),
         // As a shell reports it.
         Err(RunError::Signal { signal, .. }) => Ok(128 | signal.to_le_bytes()[0]),
-        Err(error @ RunError::Unsupported(_)) => Err(error.to_string()),
+        Err(error @ RunError::Unsupported(_)) => Err(format!("{}: {error}", NodeRequest::NO_SIMULATOR)),
         Err(error) => Err(format!("on a node, {error}")),
     }
 }
@@ -55,6 +57,7 @@ fn program(request: &NodeRequest, words: &[OsString], mounts: &Mounts) -> io::Re
         .arg("-c")
         .arg(OsString::from_vec(script))
         .current_dir(request.on_node(env::current_dir()?.as_ref()))
+        .service(Service { ignores_global_sync: true, ..Service::default() })
         .judged_by_exit()
         .host_name(&request.host_name)
         .user(&request.user_name, request.user_id)
