@@ -28,7 +28,7 @@ pub(super) fn write(
             Ok(path) if path == Path::new("") => {}
             Ok(path) => {
                 _ = entries
-                    .insert(path.to_owned(), ImageEntry { path: path.to_owned(), owner: None, ..entry })
+                    .insert(path.to_owned(), ImageEntry { path: path.to_owned(), owner: None, ..entry });
             }
             Err(_) => outside.push(ImageEntry { owner: None, ..entry }),
         }

@@ -76,7 +76,7 @@ fn fields_in(name: &str, value: &str, marks: Marks) -> Vec<String> {
                 }
                 Value::String(text) => fields.extend(passwords_in(text, marks, |_| false)),
                 other => {
-                    fields.extend(Some(other.to_string()).filter(|it| other.is_number() && marks(key, it)))
+                    fields.extend(Some(other.to_string()).filter(|it| other.is_number() && marks(key, it)));
                 }
             }
         }

@@ -178,14 +178,8 @@ impl Reporter {
                 Report::File(path) => {
                     self.simulator.iter().for_each(|it| it.note_file(OsStr::from_bytes(&path).as_ref()));
                 }
-                Report::Launch { arguments, environment } => {
-                    self.simulator.iter().for_each(|it| it.note_launch(&arguments, &environment));
-                }
-                Report::VariableFile(path) => {
-                    self.simulator
-                        .iter()
-                        .for_each(|it| it.note_variable_file(OsStr::from_bytes(&path).as_ref()));
-                }
+                Report::Launch { arguments, environment } => self.note_launch(&arguments, &environment),
+                Report::VariableFile(path) => self.note_variable_file(&path),
                 Report::OpenFailed { path, errno } => {
                     let failed = self.failed_open.insert(FailedOpen { path, errno, is_last_step: true });
                     self.providers.note_error(&failed.describe());
@@ -258,6 +252,14 @@ impl Reporter {
             }
         }
         file
+    }
+
+    fn note_launch(&self, arguments: &[Vec<u8>], environment: &[Vec<u8>]) {
+        self.simulator.iter().for_each(|it| it.note_launch(arguments, environment));
+    }
+
+    fn note_variable_file(&self, path: &[u8]) {
+        self.simulator.iter().for_each(|it| it.note_variable_file(OsStr::from_bytes(path).as_ref()));
     }
 
     fn note_uncontrolled(&self, cause: &str) {
