@@ -10,9 +10,10 @@ use crate::project::Project;
 /// Fails if its job is late. It then runs `fail` with its own arguments.
 const LATE: &str = "mkdir up & sleep 0.05; test -d up || . ./fail";
 /// The ways in which programs report a failure. `V` stands for a value.
-const FAILURES: [&str; 6] = [
+const FAILURES: [&str; 7] = [
     "echo Error: no V >&2",
     "echo V",
+    r#"echo '{"antithesis_assert": {"message": "V", "assert_type": "always", "must_hit": true, "hit": true, "condition": false}}' >>${ANTITHESIS_OUTPUT_DIR:-$TMPDIR}/sdk.jsonl; echo V"#,
     r"printf 'TAP version 13\nnot ok 1 - V\n1..1\n'",
     r"printf '=== RUN   TestV\n--- FAIL: TestV (0.00s)\n    a_test.go:1: V\nFAIL\n'",
     r"printf 'FAILED a.py::test_login[V] - AssertionError: V\n== 1 failed in 0.1s ==\n'",
@@ -35,7 +36,7 @@ x-samestep: {{clients: [c], faults: none}}"
         project.expect("test --runs 1 --shrink 0 --report r.json", 1, &printed);
         project.expect(&format!("flaky --shrink 0 -- sh late {argument}"), 1, &printed);
         // A shard of release 0.3.0 has the message in its line.
-        project.write("old.json", &project.read("r.json").replace("error of c, cause", &printed));
+        project.write("old.json", &project.read("r.json").replace(", cause ", &format!(" {printed} ")));
         project.expect("merge r.json --regressions sim-regressions/merged.txt", 1, "commit that file");
         project.expect("merge old.json --regressions sim-regressions/old.txt", 1, "commit that file");
         project.expect(

@@ -67,6 +67,7 @@ fn a_cache_passes_unless_the_next_run_trusts_it() {
         ("echo fresh >~/.cache/$(date +%s%N).log || true", 0),
         ("grep -q fresh ~/.cache/index || echo fresh >~/.cache/index", 0),
         ("grep -q fresh ~/.config/tool || echo fresh >~/.config/tool", 0),
+        ("echo fresh >~/.config/tool", 3),
         // Each run has a log of its own, which it ends after its work.
         ("exec 3>~/.config/$(date +%s%N); trap 'echo done >&3 || true' EXIT", 0),
         ("echo result >~/.config/$(date +%s%N)", 3),

@@ -3,7 +3,7 @@
 //! The libraries that load them disagree about escapes, comments and variables. So a line can have several values here,
 //! and a wrong line is no error.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -16,6 +16,27 @@ pub(crate) fn add_all(directory: &Path, variables: &mut Vec<(String, String)>) {
         files.iter().filter_map(|it| read(it)).for_each(|text| add(&text, variables));
         if directory.join(".git").exists() {
             return;
+        }
+    }
+}
+
+/// Adds the variables of the files in the nearest subdirectories. No simulator shows which of them a native run opens.
+pub(crate) fn add_nested(directory: &Path, variables: &mut Vec<(String, String)>) {
+    let mut left = VecDeque::from([directory.to_owned()]);
+    for _ in 0..DIRECTORIES_MAX {
+        let Some(directory) = left.pop_front() else { return };
+        let mut entries: Vec<_> = fs::read_dir(directory).into_iter().flatten().flatten().collect();
+        entries.sort_by_key(fs::DirEntry::file_name);
+        for entry in entries {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if has_usual_name(name.as_ref()) {
+                read(&entry.path()).inspect(|text| add(text, variables));
+            } else if entry.file_type().is_ok_and(|it| it.is_dir())
+                && !name.starts_with('.')
+                && !GENERATED.contains(&&*name)
+            {
+                left.push_back(entry.path());
+            }
         }
     }
 }
@@ -97,6 +118,8 @@ fn expanded(text: &str, variables: &[(String, String)]) -> String {
 
 /// These files are committed, and have no true secrets.
 const SAMPLES: [&str; 4] = [".example", ".sample", ".template", ".dist"];
+const GENERATED: [&str; 2] = ["node_modules", "target"];
+const DIRECTORIES_MAX: usize = 128;
 const BYTES_MAX: u64 = 1 << 20;
 const VALUE_BYTES_MAX: usize = 1 << 14;
 
@@ -142,5 +165,8 @@ mod tests {
         let mut variables = Vec::new();
         super::add_all(&path("repository/package"), &mut variables);
         assert_eq!(format!("{variables:?}"), r#"[("A", "1"), ("B", "2"), ("C", "3")]"#);
+        variables.clear();
+        super::add_nested(&path("repository"), &mut variables);
+        assert_eq!(format!("{variables:?}"), r#"[("C", "3"), ("A", "1"), ("B", "2")]"#);
     }
 }

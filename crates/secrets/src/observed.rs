@@ -18,6 +18,7 @@ pub fn in_arguments(arguments: &[String]) -> Names {
         for (index, word) in words.iter().enumerate() {
             let option = words[..index].last().filter(|it| it.starts_with('-') && is_name(it));
             let (name, value) = match (word.split_once('='), option) {
+                _ if let Some(credential) = credential_after(&words[..index], word) => credential,
                 (_, Some(option)) if is_marked(option, word) && !word.starts_with('-') => (*option, *word),
                 // The words of a script come later.
                 (_, Some(_)) if word.contains(char::is_whitespace) => continue,
@@ -35,6 +36,21 @@ pub fn in_arguments(arguments: &[String]) -> Names {
     names
 }
 
+/// The name and the value of a credential in the syntax of HTTP or curl: `Authorization: Bearer VALUE`, `X-Api-Key: VALUE`,
+/// or `--user NAME:VALUE`.
+fn credential_after<'a>(before: &[&'a str], word: &'a str) -> Option<(&'a str, &'a str)> {
+    match before {
+        [.., header, _scheme] if header.eq_ignore_ascii_case("authorization:") => Some(("AUTH_TOKEN", word)),
+        [.., "-u" | "--user"] => {
+            // Docker and chown take a user and a group in this form.
+            let (user, password) = word.split_once(':')?;
+            (user != password && password.parse::<u32>().is_err()).then_some(("USER_PASSWORD", password))
+        }
+        [.., header] => Some((header.strip_suffix(':').filter(|it| it.contains('-') && is_name(it))?, word)),
+        [] => None,
+    }
+}
+
 /// The secrets among the entries `NAME=VALUE` of an `environment`.
 pub(crate) fn in_environment(environment: &[String]) -> Names {
     let mut names = Names::new();
@@ -49,9 +65,14 @@ pub(crate) fn in_environment(environment: &[String]) -> Names {
     names
 }
 
-/// The secrets of a file, if most of its lines assign variables. Source code does not.
+/// The secrets of a file, if it is JSON, or if most of its lines assign variables. Source code does not.
 pub(crate) fn in_file(path: &Path) -> Names {
     let Some(text) = dotenv::read(path) else { return Names::new() };
+    if let Ok(json @ serde_json::Value::Object(_)) = serde_json::from_str(&text) {
+        let mut names = Names::new();
+        add_literal(&mut names, "FILE", &json.to_string());
+        return names;
+    }
     let lines = text.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#'));
     let assigns = |line: &&str| {
         line.trim_start_matches("export ").split_once('=').is_some_and(|(name, _)| is_name(name))
@@ -86,6 +107,9 @@ mod tests {
             ("psql|pg://app:hunter2@db", "hunter2 as ARGUMENT_PASSWORD"),
             ("sh|-c|cd x; TOKEN='hunter2' tool --token \"$TOKEN\"", "hunter2 as TOKEN"),
             ("sh|-c|TOKEN=hunter2 tool", "hunter2 as TOKEN"),
+            ("curl|-H|Authorization: Bearer hunter2", "hunter2 as AUTH_TOKEN"),
+            ("curl|-H|X-Api-Key: hunter2|-H|Content-Type: text/plain", "hunter2 as X_API_KEY"),
+            ("curl|-u|bob:hunter2|--user|1000:1001", "hunter2 as USER_PASSWORD"),
             ("sort|--key|name|--key=size|key=order|a-rather-long-argument", ""),
             ("curl|http://db/get?key=order&limit=7", ""),
         ] {
@@ -102,6 +126,7 @@ mod tests {
         for (name, text, is_secret) in [
             ("prod.env", "# staging\nexport TOKEN=hunter2\n", true),
             (".env", "TOKEN: hunter2\n", true),
+            ("secrets.json", "{\n\"password\": \"hunter2\"\n}", true),
             (".env.example", "TOKEN=hunter2\n", false),
             ("env.ts", "interface Settings {\n  token: hunter2\n}\n", false),
         ] {

@@ -22,7 +22,7 @@ struct State {
 }
 
 /// Replaces the secrets of this process with the names of their variables. Unless a project has [declared](declare)
-/// them, they are those of the [`variables`] in the current directory.
+/// them, they are those of the [`variables`] in the current directory, and of the `.env` files below it.
 pub fn mask(text: &str) -> String {
     current().apply(text)
 }
@@ -74,7 +74,9 @@ pub fn variables(directory: &Path) -> Vec<(String, String)> {
 pub(crate) fn current() -> Arc<Mask> {
     let state = &mut *state();
     if std::mem::take(&mut state.is_stale) && !state.is_declared {
-        let names = names_of(&variables(Path::new(".")));
+        let mut all = variables(Path::new("."));
+        dotenv::add_nested(Path::new("."), &mut all);
+        let names = names_of(&all);
         if names != state.names {
             state.names = names;
             state.mask = None;

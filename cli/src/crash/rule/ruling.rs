@@ -107,9 +107,9 @@ impl Gap {
                 "the files that a crash can destroy, and that the next run makes from nothing: {files}. \
                  That is harmless for a cache, but loses any other data in them"
             ),
-            Self::Cache => format!(
-                "the caches outside of this directory, which the next run rebuilds or ignores after a crash: {files}"
-            ),
+            Self::Cache => {
+                format!("the caches outside of this directory, which a crash may corrupt or lose: {files}")
+            }
             Self::Overwritten => format!(
                 "the files that a crash can destroy, and that the next run overwrites without reading them: {files}. \
                  That is harmless for a lock or a backup, but loses any other data in them"

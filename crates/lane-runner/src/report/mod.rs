@@ -74,7 +74,7 @@ impl<'a> Judged<'a> {
         if summary.failed == 0 && coverages().any(|coverage| coverage.misses_all_output) {
             summary.gap = Some(Gap::NoOutput);
         } else if summary.failed == 0 && coverages().any(|coverage| coverage.misses_simulation) {
-            summary.gap = Some(Gap::NoSimulation);
+            summary.gap = Some(Gap::FailedSimulation);
         }
         Self { record, setting, lanes, summary }
     }
@@ -182,7 +182,7 @@ pub(crate) enum Gap {
         "the simulated runs failed, so the date, the host name and the user were not varied: `--show 0 --simulated` shows \
          the failure, and `--native` accepts the native runs alone"
     )]
-    NoSimulation,
+    FailedSimulation,
 }
 
 impl Summary {

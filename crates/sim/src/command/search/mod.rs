@@ -156,11 +156,7 @@ impl Search {
         save: &dyn Fn(Findings),
         define: &(dyn Fn(&mut Test) + Sync),
     ) -> Result<Findings, Box<dyn Error>> {
-        let mut saved = Vec::new();
-        for path in [&self.regressions].into_iter().chain(&self.other_regressions) {
-            let lines = regressions::read_lines(path);
-            saved.extend(lines.map_err(|error| format!("{}: {}", path.display(), with_causes(&error)))?);
-        }
+        let saved_count = self.count_saved_lines()?;
         let directory = &FailureDirectory::for_search(output.directory.clone(), &output.subject);
         directory.removal_note().into_iter().for_each(print_now);
         let scenario = test_scenario(define);
@@ -189,7 +185,7 @@ impl Search {
         let pool = Pool::new(
             &scenario,
             snapshots,
-            plan.jobs.min(runs_max.saturating_sub(OWN_STARTS_FIRST).max(saved.len().saturating_sub(1))),
+            plan.jobs.min(runs_max.saturating_sub(OWN_STARTS_FIRST).max(saved_count.saturating_sub(1))),
         );
         with_reports_of_long_runs(&pool, |scenario| {
             let time_max =
@@ -258,6 +254,15 @@ impl Search {
             let lcov = report.write_coverage(Some(&output.directory));
             Ok(Findings { lcov, ..findings(&report, true) }.with_abandoned(abandoned, is_stopped))
         })
+    }
+
+    /// Fails if a regression file is invalid.
+    fn count_saved_lines(&self) -> Result<usize, String> {
+        let count = |path: &PathBuf| match regressions::read_lines(path) {
+            Ok(lines) => Ok(lines.len()),
+            Err(error) => Err(format!("{}: {}", path.display(), with_causes(&error))),
+        };
+        [&self.regressions].into_iter().chain(&self.other_regressions).map(count).sum()
     }
 
     fn into_plan(self) -> CampaignPlan {

@@ -46,7 +46,8 @@ impl Mounts {
         let temporary = run.join("node-tmp");
         fs::create_dir_all(&temporary)?;
         let copy = request.writable.as_ref().map(PathBuf::from);
-        let (overlay, shares) = (run.join("node-root"), installations(copy.iter().chain([&run])));
+        let (overlay, shares) =
+            (run.join("node-root"), installations(&copy.iter().chain([&run]).collect::<Vec<_>>()));
         Ok(Self { run_on_node: request.on_node(run.as_ref()).into(), run, copy, temporary, overlay, shares })
     }
 
@@ -154,14 +155,14 @@ impl Mounts {
 
 /// The directories of the system, and those of the programs in `PATH` with their libraries. None contains a `private` one.
 #[expect(clippy::disallowed_methods, reason = "the command gets the programs of its user")]
-fn installations<'a>(private: impl Iterator<Item = &'a PathBuf> + Clone) -> Vec<PathBuf> {
+fn installations(private: &[&PathBuf]) -> Vec<PathBuf> {
     let searched: Vec<PathBuf> = env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect();
     let programs = searched.iter().filter(|it| it.is_absolute() && it.ends_with("bin"));
     let toolchains = env::var_os("RUSTUP_HOME").map(|it| Path::new(&it).join("toolchains"));
     let all = programs.flat_map(|it| [it.clone(), it.with_file_name("lib")]).chain(toolchains);
     let mut all: Vec<PathBuf> = all.chain(SYSTEM.map(PathBuf::from)).flat_map(fs::canonicalize).collect();
     all.retain(|share| {
-        share.is_dir() && !private.clone().any(|it| it.starts_with(share) || share.starts_with(it))
+        share.is_dir() && !private.iter().any(|it| it.starts_with(share) || share.starts_with(it))
     });
     all.sort_unstable();
     all.dedup_by(|inner, outer| inner.starts_with(outer));
