@@ -102,9 +102,9 @@ Examples:
   samestep crash --check 'git status && git log -p' -- git commit -am two
   samestep crash --disk posix --check 'sh check.sh' -- ./store put key value
 
-The command runs on a copy of the current directory, on a simulated ext4, with your variables and without a network. At \
-each call that changes the directory, and after the exit, it is killed, loses power, or meets a full disk. The directory \
-can have at most 500,000 entries and 100 GiB.
+The command runs on a simulated ext4, with copies of the current directory and of HOME, with your variables, and without a \
+network. At each call that changes a file outside of the temporary directories, and after the exit, it is killed, loses power, \
+or meets a full disk. The current directory can have at most 500,000 entries and 100 GiB.
 
 The check gets these variables:
   SAMESTEP_STDOUT, SAMESTEP_STDERR  files with the command's output until the crash
@@ -115,4 +115,4 @@ Exit codes:
   1  a crash leaves a bad state
   2  an error in the arguments, or the command or the check fails without any fault
   3  inconclusive: only a check can judge a state, no file was checked, the search ended too early,
-     a run had no verdict, or the check reads a file that the command writes outside of the directory";
+     a run had no verdict, or the check reads a file that the command writes in a temporary directory";
