@@ -101,8 +101,9 @@ fn copy_is_as_clean_as_the_work_tree() {
         "mkdir big inner; touch a big/b determinism.lock inner/c; (cd inner; git init -q .; {COMMIT})"
     ));
     let is_clean = "git diff-index --quiet HEAD; git -C inner diff-index --quiet HEAD";
+    // A node has other inode numbers than the index, and `diff-index` does not refresh that.
     project
-        .check(&format!("--exclude big -- sh -ec '{is_clean}; test ! -e determinism.lock'"))
+        .check(&format!("--native --exclude big -- sh -ec '{is_clean}; test ! -e determinism.lock'"))
         .check(0, &["passed   "]);
     project.show("-- sh -c 'echo 1 >a; git status --short'").check(0, &["stdout|  M a\n"]);
     project.shell("rm a").check(0, &[]);
