@@ -1,7 +1,6 @@
 //! The rows on moonpool-sim.
 
 use std::io;
-use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -20,11 +19,8 @@ use crate::store::{self, Store};
 pub(crate) fn requests(each: u64) -> u64 {
     Executor::new(1).block_on(async move {
         let mut world = world();
-        let network = world.network_provider(CLIENT_IP.into());
-        drop(spawn(
-            "server",
-            serve(world.network_provider(Ipv4Addr::new(10, 0, 0, 1).into()), ADDRESS.to_owned()),
-        ));
+        let network = world.network_provider();
+        drop(spawn("server", serve(network.clone(), ADDRESS.to_owned())));
         let mut clients = spawn("clients", async move {
             let mut clients = Vec::new();
             for _ in 0..CLIENTS {
@@ -163,10 +159,9 @@ pub(crate) fn kv(seeds: u64) -> u64 {
     for seed in 0..seeds {
         Executor::new(seed).block_on(async move {
             let mut world = world_of(seed);
-            let (network, time) = (world.network_provider(CLIENT_IP.into()), world.time_provider());
+            let (network, time) = (world.network_provider(), world.time_provider());
             for server in 0..store::SERVERS {
-                let network = world.network_provider(ip_of(server).into());
-                drop(spawn("server", store_values(network, address_of(server))));
+                drop(spawn("server", store_values(network.clone(), address_of(server))));
             }
             let mut clients = spawn("clients", async move {
                 let clients: Vec<_> = (0..store::CLIENTS)
@@ -238,11 +233,7 @@ async fn store_values<N: NetworkProvider>(network: N, address: String) -> io::Re
 }
 
 fn address_of(server: u64) -> String {
-    format!("{}:80", ip_of(server))
-}
-
-fn ip_of(server: u64) -> Ipv4Addr {
-    Ipv4Addr::new(10, 0, 2, u8::try_from(server + 1).expect("a store has few servers"))
+    format!("10.0.2.{}:80", server + 1)
 }
 
 fn world() -> SimWorld {
@@ -268,4 +259,3 @@ async fn drive(world: &mut SimWorld, main: &mut JoinHandle<io::Result<()>>) -> i
 
 const CLIENTS: u64 = 4;
 const ADDRESS: &str = "10.0.0.1:80";
-const CLIENT_IP: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 1);
