@@ -1,9 +1,11 @@
 //! Changes the order in which the allocator hands out addresses.
 
+use std::cmp::Reverse;
+
 use crate::plan::mix;
 
-/// Free blocks between allocated ones. The blocks were freed in random order, and the allocator reuses them. So values
-/// that are allocated one after another do not have rising addresses, as they would on a fresh heap.
+/// Free blocks between allocated ones, which the allocator reuses. So values that are allocated one after another do
+/// not have rising addresses, as they would on a fresh heap.
 #[derive(Debug)]
 pub struct Holes {
     /// The blocks that keep neighbouring holes from merging.
@@ -15,24 +17,37 @@ impl Holes {
     pub fn few(seed: u64) -> Self {
         let sizes = (STEP_BYTES..=SMALL_BYTES_MAX).step_by(STEP_BYTES);
         let fill = mix(seed, 0).to_le_bytes()[0] | 1;
-        Self::new(seed, sizes.flat_map(|size| [size; SMALL_COUNT]).collect(), |size| vec![fill; size])
+        let sizes = sizes.flat_map(|size| [size; SMALL_COUNT]).collect();
+        Self::new(seed, sizes, |size| vec![fill; size], |holes| shuffle(holes, mix(seed, 2)))
     }
 
-    /// Makes about 20 MB of holes, with sizes up to 96 KiB. They last until that much is allocated at one time.
+    /// Makes about 24 MB of holes, with sizes up to 96 KiB.
+    ///
+    /// glibc reuses the holes of a size in the order in which they were freed, so they are freed from the highest
+    /// address down. Values that do not fit into one hole are then certain to be out of order. That holds for eight
+    /// small values until about 4 MB are allocated. After that, the remaining holes are larger, and it becomes a chance.
     pub fn many(seed: u64) -> Self {
         let mut sizes = Vec::new();
         for class in LARGE_CLASSES.map(|exponent| 1_usize << exponent) {
-            let count = CLASS_BYTES / class;
+            let count = CLASS_BYTES / class * if class <= DOUBLED_CLASS_MAX { 2 } else { 1 };
             sizes.extend((0..count).map(|number| class + number * STEP_BYTES % (class / 2)));
         }
-        Self::new(seed, sizes, Vec::with_capacity)
+        Self::new(seed, sizes, Vec::with_capacity, |holes| {
+            holes.sort_unstable_by_key(|it| Reverse(it.as_ptr()))
+        })
     }
 
-    fn new(seed: u64, mut sizes: Vec<usize>, allocate: impl Fn(usize) -> Vec<u8>) -> Self {
+    /// `arrange` puts the holes into the order in which they are freed.
+    fn new(
+        seed: u64,
+        mut sizes: Vec<usize>,
+        allocate: impl Fn(usize) -> Vec<u8>,
+        arrange: impl Fn(&mut [Vec<u8>]),
+    ) -> Self {
         shuffle(&mut sizes, mix(seed, 1));
         let (mut holes, separators): (Vec<_>, Vec<_>) =
             sizes.iter().map(|size| (allocate(*size), Vec::with_capacity(STEP_BYTES))).unzip();
-        shuffle(&mut holes, mix(seed, 2));
+        arrange(&mut holes);
         drop(std::hint::black_box(holes));
         Self { _separators: std::hint::black_box(separators) }
     }
@@ -62,3 +77,5 @@ const SMALL_COUNT: usize = 10;
 /// Each exponent is a class of sizes. glibc maps blocks of 128 KiB separately.
 const LARGE_CLASSES: std::ops::Range<u32> = 7..17;
 const CLASS_BYTES: usize = 3 << 19;
+/// Most values are small, so the classes up to this size get twice the bytes.
+const DOUBLED_CLASS_MAX: usize = 256;
