@@ -1,28 +1,54 @@
 //! Threads append to one `Wal` in every way, while another one prunes, rotates and stores a state record. Seeds vary
 //! the commit policy, and half of them have disks that fail and fill up.
 
+mod corruption;
 mod model;
 mod ring;
 
+use std::assert_matches;
 use std::error::Error;
+use std::ops::Range;
 use std::thread;
 use std::time::Duration;
 
 use programs_common::Fallible;
+use samestep_sim::runner::Attrition;
+use samestep_sim::storage::{CrashConfiguration, DiskFaultRates, StorageConfiguration};
 use samestep_sim::{Chaos, Check, FaultFamily, Test};
-use samestep_wal::{CommitPolicy, Index, LogId, NewRecord, OpenError, Options, StateRecord, Wal};
+use samestep_wal::{
+    AppendError, CommitPolicy, FollowError, Index, LogId, NewRecord, OpenError, Options, ReadError,
+    RestartError, SnapshotError, StateRecord, TruncateError, Wal,
+};
 
 use crate::store::{self, DISK_FAILED, id_of, payload, random, report, start_number, variant};
 
 #[test]
 fn durable_records_survive_in_order() {
     programs_support::require_guests!();
-    let report = Check::new().seeds(64).without_regressions().report(|test| define(test, serve));
+    crate::search(48, |test| define(test, serve));
+}
+
+/// On a fast disk, the program is idle most of the time, and few faults hit it inside a write. Even on this one, only
+/// one recovery in 60 finds a torn write.
+#[test]
+fn a_slow_and_failing_disk_reaches_each_rare_branch() {
+    programs_support::require_guests!();
+    let report = Check::new().seeds(128).without_regressions().report(|test| {
+        let variant = test.pick(8) | BAD_DISKS;
+        let rates = DiskFaultRates::default().write_errors_per_second(0.1).full_disks_per_second(0.2);
+        let disk = StorageConfiguration::default()
+            .write_latency(millis(1..20))
+            .sync_latency(millis(5..40))
+            .sync_failure_probability(0.01)
+            .crash(CrashConfiguration::default().clean_probability(0.1).lose_all_probability(0.1))
+            .rates(rates);
+        let crashes =
+            Attrition::default().every(millis(200..1500)).recovery(millis(1..10)).graceful(0).pause(0);
+        store::define::<model::Model>(test, serve, variant, Chaos::none().storage(disk).attrition(crashes));
+    });
     println!("{}", report.text());
     assert!(report.is_ok());
-    let mut rare = report.assertions_of("samestep-wal");
-    // This search does not reach a torn tail. The crash tests of wal tear each sector of a write.
-    rare.remove("recovery drops a torn write").expect("wal must have this assertion");
+    let rare = report.assertions_of("samestep-wal");
     assert!(!rare.is_empty() && rare.values().all(|stats| stats.successes > 0), "{rare:?}");
 }
 
@@ -34,8 +60,13 @@ fn define(test: &mut Test, main: fn() -> Fallible) {
     store::define::<model::Model>(test, main, variant, chaos);
 }
 
+fn millis(range: Range<u64>) -> Range<Duration> {
+    Duration::from_millis(range.start)..Duration::from_millis(range.end)
+}
+
 fn options() -> Options {
     let options = Options::create(LogId::new([7; 16])).segment_bytes(16 << 10).buffer_bytes(2 << 10);
+    let options = options.record_bytes_max(RECORD_BYTES_MAX);
     options.commit(policy()).prepares_segments(variant() & PREPARES_SEGMENTS != 0)
 }
 
@@ -59,7 +90,14 @@ fn work(wal: Wal) -> Fallible {
     drop(reader);
     report("opened", &facts);
 
-    let (first, next) = (facts[1], wal.next_index().get());
+    let (mut first, next) = (facts[1], wal.next_index().get());
+    refuse_bad_calls(&wal);
+    if random(8) == 0 {
+        report("pruning", &[next - 1]);
+        wal.restart_at(Index::new(next))?;
+        report("pruned", &[next - 1]);
+        first = next;
+    }
     let kept = first + random(next - first + 1);
     if kept < next && random(3) == 0 {
         let from = kept + random(next - kept);
@@ -77,6 +115,28 @@ fn work(wal: Wal) -> Fallible {
     });
     // Without `close`, the end is a kill.
     if random(2) == 0 { Ok(wal.close()?) } else { Ok(()) }
+}
+
+/// The model would find any trace of these calls after the next start.
+fn refuse_bad_calls(wal: &Wal) {
+    let large = vec![0; RECORD_BYTES_MAX as usize + 1];
+    assert_matches!(wal.append(&large), Err(AppendError::TooLarge { .. }));
+    assert_matches!(wal.append_batch(&[]), Err(AppendError::EmptyBatch));
+    let beyond = Index::new(wal.next_index().get() + 1);
+    assert_matches!(wal.append(NewRecord::new(b"gap").with_index(beyond)), Err(AppendError::Index { .. }));
+    assert_matches!(wal.read(beyond), Err(ReadError::NotWritten { .. }));
+    assert_matches!(wal.entries(beyond..Index::new(u64::MAX), 1), Err(ReadError::NotWritten { .. }));
+    assert_matches!(wal.mark_snapshot(beyond, 0, b""), Err(SnapshotError::NotInLog { .. }));
+    let state = StateRecord { index: Index::new(0), aux: u64::MAX, payload: vec![0; 1 << 20] };
+    assert_matches!(wal.put_state(SLOT, &state), Err(AppendError::TooLarge { .. }));
+    let oldest = Index::new(1);
+    if wal.first_index().unwrap_or(wal.next_index()) > oldest {
+        assert_matches!(wal.read(oldest), Err(ReadError::Pruned { .. }));
+        assert_matches!(wal.reader_exact(oldest), Err(ReadError::Pruned { .. }));
+        assert_matches!(wal.follow(oldest).next_entry(wal), Err(FollowError::Pruned { .. }));
+        assert_matches!(wal.truncate_suffix(oldest), Err(TruncateError::Pruned { .. }));
+        assert_matches!(wal.restart_at(oldest), Err(RestartError::Pruned { .. }));
+    }
 }
 
 /// Appends batches, and continues after errors.
@@ -165,3 +225,4 @@ const BAD_DISKS: u64 = 8;
 /// Number of ids of one thread in one start of the program.
 const WRITER_IDS: u64 = 100;
 const SLOT: u16 = 1;
+const RECORD_BYTES_MAX: u32 = 8 << 10;
