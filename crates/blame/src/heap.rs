@@ -33,7 +33,7 @@ impl Holes {
             sizes.extend((0..count).map(|number| class + number * STEP_BYTES % (class / 2)));
         }
         Self::new(seed, sizes, Vec::with_capacity, |holes| {
-            holes.sort_unstable_by_key(|it| Reverse(it.as_ptr()))
+            holes.sort_unstable_by_key(|it| Reverse(it.as_ptr()));
         })
     }
 

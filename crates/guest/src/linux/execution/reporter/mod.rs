@@ -109,11 +109,8 @@ impl Reporter {
                 }
                 Report::Call(line) => match &self.tracer {
                     Some(Tracer(on_call)) => {
-                        let simulator = simulator::current();
-                        on_call(
-                            simulator.map_or_else(|| self.providers.time().now(), |it| it.simulation_time()),
-                            &line,
-                        );
+                        let time = simulator::current().map(|it| it.simulation_time());
+                        on_call(time.unwrap_or_else(|| self.providers.time().now()), &line);
                     }
                     None => self.emit(Stream::Stdout, &line),
                 },
