@@ -140,7 +140,7 @@ fn a_failure_is_printed_and_saved_before_shrinking() {
     );
     let line = text.split("SIM_REPLAY='").nth(1).and_then(|rest| rest.split('\'').next()).unwrap();
     let kept = std::fs::read_to_string(dir.path().join("kept.txt")).unwrap();
-    assert!(kept.ends_with(&format!("{line} # client: the balance is wrong\n")), "{kept}");
+    assert!(kept.contains(&format!("{line} # error, cause ")) && !kept.contains("balance"), "{kept}");
 }
 
 #[test]
