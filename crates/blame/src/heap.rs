@@ -24,8 +24,8 @@ impl Holes {
     /// Makes about 24 MB of holes, with sizes up to 96 KiB.
     ///
     /// glibc reuses the holes of a size in the order in which they were freed, so they are freed from the highest
-    /// address down. Values that do not fit into one hole are then certain to be out of order. That holds for eight
-    /// small values until about 4 MB are allocated. After that, the remaining holes are larger, and it becomes a chance.
+    /// address down. Eight consecutive values of up to 1,000 bytes are then nearly always out of order, until about
+    /// 3 MB are allocated. The remaining holes are larger, so the probability falls after that.
     pub fn many(seed: u64) -> Self {
         let mut sizes = Vec::new();
         for class in LARGE_CLASSES.map(|exponent| 1_usize << exponent) {
