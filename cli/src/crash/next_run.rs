@@ -1,6 +1,7 @@
 //! Runs the command again on the files that a crash has left. States that look equal to the command share one run.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -22,8 +23,8 @@ pub(super) struct NextRun {
     pub(super) overwritten: BTreeSet<PathBuf>,
     /// The existing files to which it only appends.
     pub(super) appended: BTreeSet<PathBuf>,
-    /// For those and for its new files, a hash of the bytes that it adds.
-    pub(super) additions: BTreeMap<PathBuf, u32>,
+    /// For those and for its new files, a hash of the bytes of each write.
+    pub(super) additions: BTreeMap<PathBuf, Vec<u32>>,
     /// The entries that it has looked at, as it leaves them.
     files: BTreeMap<PathBuf, FileState>,
     /// The files that it changes through a mapping. A node reads all pages of those, so their reads prove nothing.
@@ -65,10 +66,20 @@ impl NextRuns {
                 && ![FileState::Directory, recording.after.file(path)].contains(&recording.before.file(path))
         };
         let overwritten = recording.before.paths(&node.machine.area).filter(is_overwritten).collect();
+        let mut writes: BTreeMap<&Path, Vec<Range<u64>>> = BTreeMap::new();
+        for step in &recording.steps {
+            if let Action::Write { offset, length, .. } = step.action {
+                writes.entry(&step.path).or_default().push(offset..offset + length as u64);
+            }
+        }
         let addition = |path: &PathBuf| {
-            let [before, after] =
-                [&recording.before, &recording.after].map(|it| it.bytes(path, Recording::BYTES_MAX));
-            (path.clone(), crc32fast::hash(after.get(before.len()..).unwrap_or_default()))
+            let contents = recording.after.bytes(path, Recording::BYTES_MAX);
+            let hash = |range: Range<u64>| {
+                let [start, end] =
+                    [range.start, range.end].map(|it| usize::try_from(it).unwrap_or(usize::MAX));
+                crc32fast::hash(contents.get(start..end).unwrap_or_default())
+            };
+            (path.clone(), writes.get(&**path).into_iter().flatten().cloned().map(hash).collect())
         };
         let has_grown = |path: &&PathBuf| appended.contains(*path) || !recording.before.contains(path);
         let additions = files.keys().filter(has_grown).map(addition).collect();

@@ -21,12 +21,15 @@ fn an_output_must_be_durable_before_its_cursor() {
         ("ADVANCE; EXPORT >batch-$done; sync batch-$done .", true),
         ("EXPORT >>log; ADVANCE", true),
         ("EXPORT >>all; ADVANCE", true),
+        ("EXPORT >>all; ADVANCE; echo end >>all", true),
+        ("ADVANCE; EXPORT >>all; sync all .", true),
         ("EXPORT >batch-$done; sync batch-$done .; ADVANCE", false),
         ("EXPORT >>log; sync log; ADVANCE", false),
         // Each run writes this report again, and these logs have no records.
         ("echo $done $(date +%s%N) >report; ADVANCE", false),
         ("echo begun >>log; ADVANCE", false),
         ("ADVANCE; echo done $done >>new.log", false),
+        ("echo begun >>log; ADVANCE; echo done $done >>log", false),
     ] {
         let command =
             format!("done=$(cat cursor); {}", steps.replace("EXPORT", export).replace("ADVANCE", ADVANCE));
@@ -68,6 +71,7 @@ fn a_cache_passes_unless_the_next_run_trusts_it() {
         ("grep -q fresh ~/.cache/index || echo fresh >~/.cache/index", 0),
         ("grep -q fresh ~/.config/tool || echo fresh >~/.config/tool", 0),
         ("echo fresh >~/.config/tool", 3),
+        ("echo fresh >~/.config/cached-token", 3),
         // Each run has a log of its own, which it ends after its work.
         ("exec 3>~/.config/$(date +%s%N); trap 'echo done >&3 || true' EXIT", 0),
         ("echo result >~/.config/$(date +%s%N)", 3),
@@ -79,7 +83,7 @@ fn a_cache_passes_unless_the_next_run_trusts_it() {
 
 fn home() -> TempDir {
     let home = TempDir::new().unwrap();
-    for name in [".config/tool", ".cache/index"] {
+    for name in [".config/tool", ".config/cached-token", ".cache/index"] {
         std::fs::create_dir_all(home.path().join(name).parent().unwrap()).unwrap();
         std::fs::write(home.path().join(name), "a\n").unwrap();
     }

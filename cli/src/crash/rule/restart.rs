@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use samestep_sim::crash::{FileState, Snapshot};
+use samestep_sim::crash::{Action, FileState, Snapshot};
 
 use super::versions::gap_of_version;
 use super::{failure_of, is_of_one_run, may_differ_by_chance, temporary_entries, victim_of};
@@ -141,8 +141,9 @@ impl<'a> Restart<'a> {
 
 /// The files to which the command delivers its results: its new files, and those to which it appends records.
 ///
-/// A log is no output. It gets the same lines whatever the state of the other files, or its last line follows their last change.
-/// The second rule also applies to a file outside of the directory that each run creates under a new name.
+/// An append is a record if it depends on the state of the other files, and precedes their last change or a sync of its file.
+/// A file without records is a log, and no output. So is a file outside of the directory that each run creates under a new
+/// name, and writes after that last change.
 fn outputs<'a>(baseline: &'a Baseline, repeated: &NextRun, second: &NextRun) -> Vec<&'a Path> {
     let Baseline { old, new, appended, .. } = baseline;
     let last_changes: BTreeMap<&Path, usize> = baseline
@@ -155,8 +156,19 @@ fn outputs<'a>(baseline: &'a Baseline, repeated: &NextRun, second: &NextRun) -> 
     let saved = baseline.saved_files().into_iter().filter(|it| !appended.contains(*it));
     let commit = saved.filter_map(|it| last_changes.get(it)).max();
     let is_early = |path: &Path| last_changes.get(path) < commit;
-    let has_records =
-        |path: &Path| repeated.additions.get(path) != second.additions.get(path) && is_early(path);
+    let mut write_counts: BTreeMap<&Path, (usize, usize)> = BTreeMap::new();
+    for (at, step) in baseline.steps().iter().enumerate() {
+        let (all, committed) = write_counts.entry(&step.path).or_default();
+        *all += usize::from(matches!(step.action, Action::Write { .. }));
+        if Some(&at) < commit || matches!(step.action, Action::Sync { .. }) {
+            *committed = *all;
+        }
+    }
+    let has_records = |path: &Path| {
+        let count = write_counts.get(path).map_or(0, |(_, committed)| *committed);
+        let [first, second] = [repeated, second].map(|run| run.additions.get(path).into_iter().flatten());
+        first.take(count).ne(second.take(count))
+    };
     let created = baseline.uncompared_files().into_iter().filter(|it| !old.contains_key(*it));
     let grown =
         appended.iter().filter(|it| old.contains_key(*it) && new.contains_key(*it) && !baseline.is_cache(it));
