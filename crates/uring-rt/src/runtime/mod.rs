@@ -639,6 +639,7 @@ impl RuntimeBuilder {
         let (main, latency) = (with_arena(main)?, latency.map(with_arena).transpose()?);
         let mut driver = Driver::new(main, latency).map_err(diagnose::explain)?;
         driver.set_worker_quota(self.workers_max.max(1));
+        driver.enable_remote_writes(remote.bell());
         if self.zero_copy_bytes.is_some() {
             driver.add_zero_copy_ring(for_sockets()?.into());
         }

@@ -171,7 +171,7 @@ impl ShardCore {
             timers: RefCell::new(Wheel::new()),
             queue_now: RefCell::new(queues.queue(DEFAULT_QUEUE)),
             queues,
-            bell: remote.bell(),
+            bell: Descriptor::shared(remote.bell()),
             remote,
             tasks: TaskSet::new(),
             locals: ShardLocals::default(),

@@ -22,7 +22,7 @@ use samestep_provider_traits::{
 
 use self::append_zeros::append_zeros;
 use self::cached::CacheMissBackoff;
-use super::mounts::{Kind, RootMount, may_be_remote};
+use super::mounts::{RootMount, may_be_remote};
 use super::{metadata_of, no_direct_io};
 use crate::base::budget::{self, charge_error};
 use crate::base::features::Polling;
@@ -62,6 +62,8 @@ struct State {
     is_local: bool,
     /// The file may be on a server, which the kernel would ask before it passes a read or write to a worker.
     may_be_remote: bool,
+    /// The exact answer, which is slow to get.
+    is_remote: OnceCell<bool>,
     route: Route,
     alignment: Cell<Alignment>,
     /// Set if the file is open for direct I/O.
@@ -135,6 +137,7 @@ impl UringFile {
             options,
             is_local,
             may_be_remote,
+            is_remote: OnceCell::new(),
             route: remote_mount.map_or(home, Route::of_mount),
             alignment: Cell::new(Alignment::NONE),
             device: OnceCell::new(),
@@ -739,8 +742,7 @@ impl File for UringFile {
 
     fn is_exclusive(&self) -> bool {
         // The question for the type of a remote file system would wait for its server.
-        let is_remote = matches!(self.state.route, Route::Mount(id) if Kind::of(id.into()) == Kind::Remote);
-        !is_remote && self.state.fd().is_ok_and(|fd| samestep_os_files::is_exclusive(&*fd))
+        !self.state.is_remote() && self.state.fd().is_ok_and(|fd| samestep_os_files::is_exclusive(&*fd))
     }
 
     fn link_count(&self) -> Option<u64> {

@@ -121,6 +121,37 @@ fn a_hung_mount_stalls_only_its_callers() {
     }
 }
 
+/// The kernel's workers serialize the writes to all files in one of 64 hash buckets. Among this many local files, some
+/// share the bucket of the hung one.
+#[test]
+fn a_hung_write_stalls_no_local_write() {
+    let root = tempfile::tempdir().unwrap();
+    let hung = require!(Server::start(&root.path().join("hung")));
+    for machine in drivers() {
+        let runtime = machine.runtime();
+        let world = runtime.providers(root.path(), 1).unwrap();
+        let (storage, options) = (world.storage(), OpenOptions::read_write());
+        let (outcome, writer) = runtime.block_on(async {
+            let remote = storage.open("hung/file".as_ref(), options).await.unwrap();
+            hung.hang(true);
+            let writer = world.task().spawn("writer", async move { remote.write_at(CONTENTS, 0).await.0 });
+            let local = async {
+                for number in 0..1000 {
+                    let file =
+                        storage.open(number.to_string().as_ref(), options.create_empty()).await.unwrap();
+                    file.write_all_at(CONTENTS, 0).await.0.unwrap();
+                    file.allocate(4096).await.unwrap();
+                }
+            };
+            (world.time().timeout(HANG_TIMEOUT, local).await, writer)
+        });
+        hung.hang(false);
+        assert!(outcome.is_ok(), "{machine:?}");
+        assert_eq!(runtime.block_on(writer).unwrap().unwrap(), CONTENTS.len());
+        runtime.shutdown().unwrap();
+    }
+}
+
 /// The shard opens a cached path on overlayfs itself, so the first slow open stalls it.
 #[test]
 fn a_slow_layer_below_overlayfs_stalls_the_shard_only_once() {

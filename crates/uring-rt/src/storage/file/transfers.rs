@@ -9,8 +9,9 @@ use super::{State, TAG_SYNC_DATA, TAG_WRITE_EVEN, TAG_WRITE_ODD, Waits};
 use crate::io_scheduler::{Charge, Class, DeviceScheduler, Direction, REQUESTS_MAX, Transfer, Urgency};
 use crate::operations::OpFuture;
 use crate::shard::devices::Device;
+use crate::storage::mounts::Kind;
 use crate::storage::pending_writes::WriteEpoch;
-use crate::sys::{CompletionHandler, OnDrop, RingId, Submission, Tag};
+use crate::sys::{CompletionHandler, OnDrop, RingId, Route, Submission, Tag};
 
 impl State {
     /// Starts an operation, and counts it if it was started.
@@ -18,8 +19,25 @@ impl State {
     #[inline(always)]
     pub(super) fn start(self: &Rc<Self>, prepared: Submission, tag: Tag) -> OpFuture {
         let owner = Rc::clone(self) as Rc<dyn CompletionHandler>;
-        let prepared = prepared.on(self.route);
+        let prepared = self.routed(prepared);
         self.track(OpFuture::start(&self.core, RingId::Main, prepared, Some(owner), tag, OnDrop::Leave))
+    }
+
+    #[expect(clippy::inline_always, reason = "a call would copy the submission")]
+    #[inline(always)]
+    fn routed(&self, prepared: Submission) -> Submission {
+        match self.route {
+            Route::Mount(id) if self.may_be_remote && prepared.op.changes_contents() && self.is_remote() => {
+                prepared.on(Route::RemoteWrites(id))
+            }
+            route => prepared.on(route),
+        }
+    }
+
+    /// Whether the table of mounts shows that the file is on a server.
+    pub(super) fn is_remote(&self) -> bool {
+        let look_up = || matches!(self.route, Route::Mount(id) if Kind::of(id.into()) == Kind::Remote);
+        *self.is_remote.get_or_init(look_up)
     }
 
     /// Starts a read or write. It uses the poll ring if the device is polled, and waits for its turn if the device is
@@ -176,7 +194,7 @@ impl State {
     pub(super) fn start_linked(self: &Rc<Self>, write: Submission, sync: Submission) -> OpFuture {
         let set = self.writes.begin();
         let owner = Rc::clone(self) as Rc<dyn CompletionHandler>;
-        let write = write.may_block(self.needs_worker()).on(self.route);
+        let write = self.routed(write.may_block(self.needs_worker()));
         let op = OpFuture::start_linked(&self.core, write, sync, &owner, (write_tag(set), TAG_SYNC_DATA));
         if op.is_started() {
             self.op_started();

@@ -86,6 +86,7 @@ impl Driver {
             RingId::Main => "main",
             RingId::Latency => "latency",
             RingId::ZeroCopy => "zero-copy",
+            RingId::RemoteWrites => "remote-writes",
             RingId::Poll => "poll",
         };
         let counts = self.counters_before.iter().chain(self.rings.iter().map(|state| &state.counters));

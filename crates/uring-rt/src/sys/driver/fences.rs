@@ -77,14 +77,10 @@ impl Driver {
 pub(super) fn is_change(op: &Opcode) -> bool {
     match op {
         Opcode::OpenAt { flags, .. } => flags & (libc::O_CREAT | libc::O_TRUNC) != 0,
-        Opcode::Write { .. }
-        | Opcode::Fallocate { .. }
-        | Opcode::Deallocate { .. }
-        | Opcode::Truncate { .. }
-        | Opcode::RenameAt { .. }
+        Opcode::RenameAt { .. }
         | Opcode::LinkAt { .. }
         | Opcode::UnlinkAt { .. }
         | Opcode::MkDirAt { .. } => true,
-        _ => false,
+        _ => op.changes_contents(),
     }
 }

@@ -122,6 +122,8 @@ pub(crate) struct Driver {
     latency: Option<usize>,
     /// Index of the ring for zero-copy sends, if there is one.
     zero_copy: Option<usize>,
+    /// Index of the ring for writes to remote files, if it was created.
+    remote_writes: Option<usize>,
     /// Index of the poll ring, if it was created.
     poll: Option<usize>,
     /// Freed only after all rings are drained; otherwise leaked.
@@ -185,6 +187,9 @@ pub(crate) enum RingId {
     Latency,
     /// The ring for zero-copy sends. It holds no fence, see [`Driver::add_zero_copy_ring`].
     ZeroCopy,
+    /// Threads that change the contents of remote files. The kernel's workers serialize such operations by a hash of the
+    /// inode with 64 buckets, so a hung one would also stall the local files in its bucket.
+    RemoteWrites,
     /// The ring whose completions are polled from the device, see [`Driver::add_poll_ring`].
     Poll,
 }
@@ -222,6 +227,7 @@ impl Driver {
         let mut this = Self {
             latency: has_latency.then_some(1),
             zero_copy: None,
+            remote_writes: None,
             poll: None,
             rings: std::iter::once(main).chain(latency).map(new_state).collect(),
             records: ManuallyDrop::new(Slots::new()),
@@ -278,12 +284,10 @@ impl Driver {
         tag: Tag,
         await_mode: AwaitMode,
     ) -> Result<Key, Closed> {
-        let route = prepared.route;
-        let (key, sqe) = self.record(ring, prepared, owner, tag, await_mode)?;
-        if route != Route::Local {
-            self.push_routed(route, &[sqe]);
-            return Ok(key);
+        if prepared.route != Route::Local {
+            return self.start_routed(prepared, owner, tag, await_mode);
         }
+        let (key, sqe) = self.record(ring, prepared, owner, tag, await_mode)?;
         let index = self.index_of(ring);
         let state = &mut self.rings[index];
         if state.backlog.is_empty() && state.may_push(1) {
@@ -303,10 +307,10 @@ impl Driver {
         owner: &Rc<dyn CompletionHandler>,
         tags: (Tag, Tag),
     ) -> Result<Key, Closed> {
-        let (main, route) = (RingId::Main, first.route);
-        let second = second.on(route);
-        let (one, first) = self.record(main, first, Some(Rc::clone(owner)), tags.0, AwaitMode::Awaited)?;
-        let Ok((_, second)) = self.record(main, second, Some(Rc::clone(owner)), tags.1, AwaitMode::Detached)
+        let route = self.open_route(first.route);
+        let (ring, first, second) = (routes::ring_of(route), first.on(route), second.on(route));
+        let (one, first) = self.record(ring, first, Some(Rc::clone(owner)), tags.0, AwaitMode::Awaited)?;
+        let Ok((_, second)) = self.record(ring, second, Some(Rc::clone(owner)), tags.1, AwaitMode::Detached)
         else {
             unreachable!("the driver must stay open between two linked operations")
         };
@@ -491,13 +495,14 @@ impl Driver {
             RingId::Main => 0,
             RingId::Latency => self.latency.unwrap_or(0),
             RingId::ZeroCopy => self.zero_copy.unwrap_or(0),
+            RingId::RemoteWrites => self.remote_writes.unwrap_or(0),
             RingId::Poll => self.poll.unwrap_or(0),
         }
     }
 
     /// The inverse of [`Self::index_of`].
     fn id_of(&self, index: usize) -> RingId {
-        let others = [RingId::Latency, RingId::ZeroCopy, RingId::Poll];
+        let others = [RingId::Latency, RingId::ZeroCopy, RingId::RemoteWrites, RingId::Poll];
         others.into_iter().find(|ring| index > 0 && self.index_of(*ring) == index).unwrap_or(RingId::Main)
     }
 

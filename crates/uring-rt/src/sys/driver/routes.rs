@@ -4,9 +4,15 @@
 //! wait here. The ring's limit grows by that quota for each route in use, so the local file system always has its workers.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::os::fd::OwnedFd;
+use std::rc::Rc;
+use std::sync::Arc;
 
-use super::{Driver, RingId};
-use crate::sys::ring::sqe::{Route, Sqe};
+use super::{AwaitMode, Closed, CompletionHandler, Driver, Phase, RingId, RingState, Tag};
+use crate::base::slots::Key;
+use crate::sys::ring::Ring;
+use crate::sys::ring::sqe::{Route, Sqe, Submission};
+use crate::sys::ring::threads::ThreadsRing;
 
 /// The operations on all routes except [`Route::Local`].
 pub(super) struct Routes {
@@ -17,6 +23,8 @@ pub(super) struct Routes {
     queues_max: u32,
     /// The number of operations in flight on [`Route::Unknown`].
     unknown: u32,
+    /// The eventfd that wakes the shard, if its main ring is the kernel's.
+    bell: Option<Arc<OwnedFd>>,
 }
 
 #[derive(Default)]
@@ -27,8 +35,12 @@ struct Queue {
 
 impl Default for Routes {
     fn default() -> Self {
-        Self { quota: 16, queues: BTreeMap::new(), queues_max: 0, unknown: 0 }
+        Self { quota: 16, queues: BTreeMap::new(), queues_max: 0, unknown: 0, bell: None }
     }
+}
+
+pub(super) const fn ring_of(route: Route) -> RingId {
+    if matches!(route, Route::RemoteWrites(_)) { RingId::RemoteWrites } else { RingId::Main }
 }
 
 impl Driver {
@@ -37,12 +49,45 @@ impl Driver {
         self.routes.quota = workers;
     }
 
+    /// Lets threads run the operations of [`Route::RemoteWrites`]. They signal each completion on `bell`.
+    pub(crate) fn enable_remote_writes(&mut self, bell: Arc<OwnedFd>) {
+        self.routes.bell = Some(bell);
+    }
+
+    /// Like [`Self::start`], for any route except the local one.
+    #[inline(never)]
+    pub(super) fn start_routed(
+        &mut self,
+        prepared: Submission,
+        owner: Option<Rc<dyn CompletionHandler>>,
+        tag: Tag,
+        await_mode: AwaitMode,
+    ) -> Result<Key, Closed> {
+        let route = self.open_route(prepared.route);
+        let (key, sqe) = self.record(ring_of(route), prepared.on(route), owner, tag, await_mode)?;
+        self.push_routed(route, &[sqe]);
+        Ok(key)
+    }
+
+    /// Creates the ring of `route` if it is missing. Without that ring, returns the route of the mount's other operations.
+    pub(super) fn open_route(&mut self, route: Route) -> Route {
+        let Route::RemoteWrites(mount) = route else { return route };
+        if self.remote_writes.is_none()
+            && self.phase == Phase::Open
+            && let Some(Ok(ring)) = self.routes.bell.clone().map(ThreadsRing::beside_kernel_ring)
+        {
+            self.remote_writes = Some(self.rings.len());
+            self.rings.push(RingState::new((Box::new(ring) as Box<dyn Ring>).into(), None));
+        }
+        if self.remote_writes.is_some() { route } else { Route::Mount(mount) }
+    }
+
     /// Whether an operation may start on [`Route::Unknown`]. Such operations take at most a quarter of the local workers.
     pub(crate) fn accepts_unknown_route(&self) -> bool {
         self.routes.unknown < self.routes.quota / 4
     }
 
-    /// Submits a chain to the main ring, once its route has a free worker.
+    /// Submits a chain, once its route has a free worker.
     #[inline(never)]
     pub(super) fn push_routed(&mut self, route: Route, chain: &[Sqe]) {
         match route {
@@ -51,7 +96,7 @@ impl Driver {
                 self.routes.unknown += u32::try_from(chain.len()).expect("a chain must be short");
                 self.push(RingId::Main, chain);
             }
-            Route::Mount(_) | Route::Link(_) => {
+            Route::Mount(_) | Route::Link(_) | Route::RemoteWrites(_) => {
                 let routes = &mut self.routes;
                 routes.queues.entry(route).or_default().waiting.extend(chain);
                 if routes.queues.len() > routes.queues_max as usize {
@@ -97,10 +142,10 @@ impl Driver {
             if first.is_linked {
                 let second = queue.waiting.pop_front().expect("a linked operation must have a successor");
                 queue.running += 2;
-                self.push(RingId::Main, &[first, second]);
+                self.push(ring_of(route), &[first, second]);
             } else {
                 queue.running += 1;
-                self.push(RingId::Main, &[first]);
+                self.push(ring_of(route), &[first]);
             }
         }
     }

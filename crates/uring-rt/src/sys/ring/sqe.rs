@@ -89,6 +89,14 @@ pub(crate) enum Opcode {
 }
 
 impl Opcode {
+    /// Whether it changes the bytes or the length of an open file.
+    pub(crate) const fn changes_contents(&self) -> bool {
+        matches!(
+            self,
+            Self::Write { .. } | Self::Fallocate { .. } | Self::Deallocate { .. } | Self::Truncate { .. }
+        )
+    }
+
     /// The part of a read or write that starts at byte `start` and is `len` bytes long. `None` for other operations, or
     /// if the part does not fit.
     pub(crate) fn part(self, start: u32, len: u32) -> Option<Self> {
@@ -194,6 +202,9 @@ pub(crate) enum Route {
     Mount(u32),
     /// The target of a symbolic link, by the low bits of the link's inode number.
     Link(u32),
+    /// The changes of file contents on the remote mount with this id. They run on threads, see
+    /// [`RingId::RemoteWrites`](crate::sys::RingId::RemoteWrites).
+    RemoteWrites(u32),
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "routes with equal low bits only share their workers")]

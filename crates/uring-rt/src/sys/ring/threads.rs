@@ -39,10 +39,19 @@ impl ThreadsRing {
     pub(crate) const THREADS_MAX: u32 = 256;
 
     pub(crate) fn new() -> io::Result<Self> {
+        Self::with_pool(Self::THREADS_MAX as usize, None)
+    }
+
+    /// A ring for a shard that sleeps on the kernel's ring, from which `bell` wakes it. The caller limits the operations.
+    pub(crate) fn beside_kernel_ring(bell: Arc<OwnedFd>) -> io::Result<Self> {
+        Self::with_pool(usize::MAX, Some(bell))
+    }
+
+    fn with_pool(threads_max: usize, bell: Option<Arc<OwnedFd>>) -> io::Result<Self> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         let completed = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
         epoll::add(&epoll, &completed, epoll::EventData::new_u64(POOL_EVENT), epoll::EventFlags::IN)?;
-        let state = Mutex::new(State { threads_max: Self::THREADS_MAX as usize, ..State::default() });
+        let state = Mutex::new(State { threads_max, ..State::default() });
         Ok(Self {
             queued: VecDeque::new(),
             waiting: BTreeMap::new(),
@@ -50,7 +59,7 @@ impl ThreadsRing {
             done: Vec::new(),
             buffers: VecDeque::new(),
             epoll,
-            pool: Arc::new(Pool { state, has_jobs: Condvar::new(), completed }),
+            pool: Arc::new(Pool { state, has_jobs: Condvar::new(), completed, bell }),
         })
     }
 
@@ -220,7 +229,8 @@ impl Ring for ThreadsRing {
     }
 
     fn pending(&self) -> usize {
-        self.queued.len()
+        // A shard that sleeps on another ring would never try again to start a thread.
+        self.queued.len() + usize::from(self.pool.bell.is_some() && self.pool.lock().has_failed_start())
     }
 
     fn enter(&mut self, wait: Wait) -> io::Result<()> {
@@ -282,6 +292,8 @@ struct Pool {
     has_jobs: Condvar,
     /// An eventfd that is signalled when jobs have completed.
     completed: OwnedFd,
+    /// A second eventfd with the same signals, if the shard does not wait on this ring.
+    bell: Option<Arc<OwnedFd>>,
 }
 
 #[derive(Default)]
@@ -375,7 +387,9 @@ impl Pool {
 
     fn signal_event(&self) {
         // The counter does not overflow, so this neither blocks nor fails.
-        let _ = rustix::io::write(&self.completed, &1_u64.to_ne_bytes());
+        for event in [&self.completed].into_iter().chain(self.bell.as_deref()) {
+            let _ = rustix::io::write(event, &1_u64.to_ne_bytes());
+        }
     }
 
     fn clear_event(&self) {

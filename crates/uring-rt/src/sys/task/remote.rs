@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex};
 use rustix::event::{EventfdFlags, eventfd};
 
 use crate::base::atomics::lock;
-use crate::sys::ring::descriptor::Descriptor;
 use crate::sys::ring::message::{MessageSender, send_message};
 use crate::sys::task::{Header, TaskRef, release};
 use crate::sys::wake::sleeper::Sleeper;
@@ -48,8 +47,8 @@ impl Remote {
     }
 
     /// The eventfd that [`Self::notify`] signals.
-    pub(crate) fn bell(&self) -> Descriptor {
-        Descriptor::shared(Arc::clone(&self.bell))
+    pub(crate) fn bell(&self) -> Arc<OwnedFd> {
+        Arc::clone(&self.bell)
     }
 
     /// Wakes a task, and the shard if it sleeps.
