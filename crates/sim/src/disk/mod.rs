@@ -295,7 +295,8 @@ impl Disks {
                 match down {
                     Down::Graceful => drop(disk.perform(kernel, &mut self.corruption, &mut operation)),
                     Down::Crash | Down::CrashAndWipe => {
-                        disk.crash_during(kernel, &mut self.corruption, &mut operation);
+                        let is_kill = self.power_cuts_left == Some(0);
+                        disk.crash_during(kernel, &mut self.corruption, &mut operation, is_kill);
                     }
                 }
             }

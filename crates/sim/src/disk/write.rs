@@ -91,9 +91,11 @@ impl Disk {
 
     /// The part of the first `count` bytes of a write that an interruption can leave. ext4 copies whole pages.
     pub(super) fn whole_pages(&self, inode: InodeId, offset: u64, count: usize) -> usize {
-        if self.journal.is_none() {
-            return count;
-        }
+        if self.journal.is_none() { count } else { self.up_to_page_end(inode, offset, count) }
+    }
+
+    /// The part of the first `count` bytes of a write that ends with a page.
+    pub(super) fn up_to_page_end(&self, inode: InodeId, offset: u64, count: usize) -> usize {
         let rest = offset.wrapping_add(count as u64) % self.tree.file(inode).contents.page_bytes();
         count.saturating_sub(usize::try_from(rest).expect("within a page"))
     }

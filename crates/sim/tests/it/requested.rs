@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use samestep_provider_traits::{NetworkProvider, TaskProvider, TcpListener, TcpStream, TimeProvider};
-use samestep_sim::{Chaos, Check, CheckReport, FaultFamily, Test, mark_progress};
+use samestep_sim::{Attrition, Chaos, Check, CheckReport, FaultFamily, Test, mark_progress};
 
 const TICK: Duration = Duration::from_millis(100);
 
@@ -87,7 +87,7 @@ fn lookups_take_seconds_or_fail_until_faults_end() {
 /// Each server keeps a connection to the other one. `limit` is its time for a lookup and a handshake together.
 fn dial_with(limit: Duration, chaos: &Chaos) -> CheckReport {
     search(chaos, |test| {
-        let _servers = test.node("server", 2, move |node| async move {
+        let servers = test.node("server", 2, move |node| async move {
             let (listener, tasks) = (node.listen(80).await?, *node.task());
             drop(node.task().spawn("accept", async move {
                 while let Ok((stream, _)) = listener.accept().await {
@@ -106,6 +106,7 @@ fn dial_with(limit: Duration, chaos: &Chaos) -> CheckReport {
                 }
             }
         });
+        let _servers = servers.tag("role", &["front", "back"]);
     })
 }
 
@@ -115,6 +116,14 @@ fn a_timeout_that_cancels_each_slow_lookup_is_an_outage() {
     assert!(report.text().contains("\"replicate\" starves with slow DNS"), "{}", report.text());
     let report = dial_with(100 * TICK, &Chaos::none().with_slow_dns());
     assert!(report.is_ok(), "{}", report.text());
+}
+
+#[test]
+fn slow_lookups_are_judged_although_one_of_two_servers_is_spared() {
+    let front = Attrition { tag: Some(("role".into(), "front".into())), ..Attrition::default() };
+    let chaos = Chaos::none().attrition(front.crash(0).graceful(0).pause(0)).with_slow_dns();
+    let report = dial_with(15 * TICK, &chaos);
+    assert!(report.text().contains("\"replicate\" starves with slow DNS"), "{}", report.text());
 }
 
 #[test]

@@ -63,6 +63,44 @@ fn a_test_without_power_cuts_only_kills_processes() {
     assert_eq!(families.map(|it| report.acted(it) > 0), [true, false, false]);
 }
 
+#[test]
+fn a_write_of_one_page_is_torn_only_if_a_power_cut_may_tear_it() {
+    let is_torn = |configure: fn(&mut Test, Chaos)| {
+        let check = Check::new().seeds(16).check_every(0).shrink_runs_max(0).without_regressions();
+        let report = check.without_process().ignore_environment().report(|test| {
+            let _server = test.node("server", 1, overwrite_page);
+            test.client("user", |node| async move {
+                node.sleep(5 * TICK).await;
+                Ok(())
+            });
+            let crashes = Attrition::default().every(TICK / 4..TICK).recovery(TICK / 8..TICK / 4);
+            // The program spends nearly all its time inside a write.
+            let disk = StorageConfiguration::default().write_latency(TICK / 16..TICK / 8);
+            configure(test, Chaos::none().attrition(crashes.graceful(0).pause(0)).storage(disk).for_secs(2));
+        });
+        assert!(report.is_ok() || report.text().contains("the page is torn"), "{}", report.text());
+        !report.is_ok()
+    };
+    assert!(is_torn(Test::chaos));
+    assert!(!is_torn(|test, chaos| test.chaos(chaos.without(FaultFamily::TornWrite))));
+    assert!(!is_torn(|test, chaos| {
+        test.chaos(chaos);
+        test.limit_power_cuts(0);
+    }));
+}
+
+async fn overwrite_page(node: SimContext) -> Result {
+    let file = node.storage().open(Path::new("page"), OpenOptions::read_write().create()).await?;
+    let (count, page) = file.read_at(Vec::with_capacity(4096), 0).await;
+    if ![0, 4096].contains(&count?) || page.iter().any(|byte| *byte != page[0]) {
+        return Err("the page is torn".into());
+    }
+    for byte in (1..=u8::MAX).cycle() {
+        file.write_all_at(vec![byte; 4096], 0).await.0?;
+    }
+    Ok(())
+}
+
 /// Each family but the `rare` ones must act with `chaos`, so that its absence means something.
 fn assert_all_can_be_disabled(chaos: &Chaos, seeds: usize, rare: &[FaultFamily]) {
     let all = search(seeds, |test| test.chaos(chaos.clone()));

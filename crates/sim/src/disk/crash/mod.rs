@@ -77,6 +77,7 @@ impl Disk {
         kernel: &mut Kernel<E>,
         corruption: &mut CorruptionMap,
         operation: &mut Operation,
+        is_kill: bool,
     ) {
         if is_crash_point(&operation.request) {
             kernel.incident(Some(self.node), || Happened::CallInterrupted(self.describe(operation)));
@@ -100,9 +101,10 @@ impl Disk {
             }
             _ => {
                 let bytes = operation.buffer.len() as u64;
-                let landed = kernel.choices.pick(ChoiceFamily::Disk, site, bytes);
-                let whole =
-                    self.whole_units(&operation.request, usize::try_from(landed).expect("at most a buffer"));
+                let may_tear = kernel.allows(FaultFamily::TornWrite);
+                let landed = if may_tear { kernel.choices.pick(ChoiceFamily::Disk, site, bytes) } else { 0 };
+                let count = usize::try_from(landed).expect("at most a buffer");
+                let whole = self.whole_units(&operation.request, count, is_kill);
                 kernel.incident(Some(self.node), || Happened::CallLost { is_partial: whole > 0 });
                 if matches!(operation.request, Request::Write { .. }) && landed > 0 {
                     operation.buffer.truncate(whole);
@@ -112,14 +114,19 @@ impl Disk {
         }
     }
 
-    /// The part of the first `bytes` of a write that an interruption can leave: whole sectors, or on ext4 whole pages.
-    fn whole_units(&mut self, request: &Request, bytes: usize) -> usize {
-        let (Request::Write { file, offset }, Some(_)) = (request, &self.journal) else {
+    /// The part of the first `bytes` of a write that an interruption can leave: whole sectors, or whole pages on ext4
+    /// and if the crash is certain to be a kill.
+    fn whole_units(&mut self, request: &Request, bytes: usize, is_kill: bool) -> usize {
+        let (Request::Write { file, offset }, true) = (request, is_kill || self.journal.is_some()) else {
             return bytes - bytes % self.sector_bytes;
         };
         let (inode, is_append) =
             (self.inode_of(*file), self.handle_mut(*file).is_some_and(|it| it.is_append));
-        self.whole_pages(inode, if is_append { self.tree.file(inode).contents.len() } else { *offset }, bytes)
+        self.up_to_page_end(
+            inode,
+            if is_append { self.tree.file(inode).contents.len() } else { *offset },
+            bytes,
+        )
     }
 
     /// A call that changes the disk, in words.
