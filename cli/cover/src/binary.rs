@@ -161,7 +161,7 @@ impl Blocks {
                     file: file.clone(),
                     line: function.line,
                     is_test: function.is_test,
-                    unlinked_lines: function.lines.iter().copied().filter(|_| !is_linked).collect(),
+                    unlinked_lines: function.lines.keys().copied().filter(|_| !is_linked).collect(),
                 });
             }
         }
@@ -205,12 +205,15 @@ impl<'a> Locator<'a> {
                 continue;
             };
             while let Ok(Some(frame)) = frames.next() {
-                locations.extend(frame.location.and_then(|it| Some((it.file?.to_owned(), it.line?))));
+                locations
+                    .extend(frame.location.and_then(|it| Some((it.file?.to_owned(), it.line?, it.column))));
             }
         }
         let mut lines = Lines::new();
-        for (file, line) in locations {
-            let function = self.file(&file).and_then(|lines| lines.get(&line));
+        for (file, line, column) in locations {
+            let sources = self.sources;
+            let counts = |index: &&usize| column.unwrap_or(0) >= sources.functions[**index].1.lines[&line];
+            let function = self.file(&file).and_then(|lines| lines.get(&line)).filter(counts);
             if let Some(entry) = function.map(|function| (*function, line)).filter(|it| !lines.contains(it)) {
                 lines.push(entry);
             }

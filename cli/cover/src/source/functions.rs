@@ -1,6 +1,6 @@
 //! Finds the functions of a source file in its tokens. Unlike a parser, this also finds those within macros.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use proc_macro2::{Delimiter, Group, Span, TokenStream, TokenTree};
 
@@ -21,7 +21,10 @@ pub(crate) struct Function {
     pub(crate) line: u32,
     /// That line, and those of the body with more than punctuation and `else`. Compilers give a closing brace to the code
     /// of several branches, so its count would mislead.
-    pub(crate) lines: BTreeSet<u32>,
+    ///
+    /// Each has the column from which its code counts. That is the `=>` of a match arm, because the test of a pattern also
+    /// runs if the arm does not.
+    pub(crate) lines: BTreeMap<u32, u32>,
     pub(crate) is_test: bool,
     /// Whether a binary can lack it although it is used: it is `const`, below `#[cfg]`, or within a macro.
     pub(crate) is_conditional: bool,
@@ -60,6 +63,16 @@ impl Outline {
                     item.apply(attribute);
                     rest = later;
                 }
+                (TokenTree::Punct(sign), [TokenTree::Punct(next), ..])
+                    if sign.as_char() == '=' && next.as_char() == '>' =>
+                {
+                    if let Some(index) = item.function {
+                        let start = self.functions[index].lines.entry(line_of(sign.span())).or_default();
+                        if *start == 0 {
+                            *start = u32::try_from(sign.span().start().column + 1).unwrap_or(u32::MAX);
+                        }
+                    }
+                }
                 (TokenTree::Punct(sign), _) if sign.as_char() == ';' => item = outer.clone(),
                 (TokenTree::Punct(sign), _) => item.is_conditional |= sign.as_char() == '!',
                 // A name follows, unless this is the type of a pointer.
@@ -81,8 +94,9 @@ impl Outline {
                 (TokenTree::Ident(word), _) if word == "const" => item.is_conditional = true,
                 (TokenTree::Ident(word), _) if word == "else" => {}
                 (TokenTree::Ident(_) | TokenTree::Literal(_), _) => {
-                    item.function
-                        .inspect(|index| _ = self.functions[*index].lines.insert(line_of(first.span())));
+                    item.function.inspect(|index| {
+                        _ = self.functions[*index].lines.entry(line_of(first.span())).or_default()
+                    });
                 }
                 (TokenTree::Group(group), _) => {
                     self.visit(group.stream(), &item);
@@ -103,7 +117,7 @@ impl Outline {
         let line = line_of(keyword);
         let Context { is_test, is_conditional, .. } = *item;
         let context = Context { owner: None, function: Some(self.functions.len()), ..*item };
-        self.functions.push(Function { name, line, lines: [line].into(), is_test, is_conditional });
+        self.functions.push(Function { name, line, lines: [(line, 0)].into(), is_test, is_conditional });
         self.visit(body.stream(), &context);
     }
 }
@@ -199,7 +213,7 @@ mod tests {
             ("last", 16, false, false),
         ];
         assert_eq!(found.collect::<Vec<_>>(), expected);
-        assert_eq!(outline.functions[0].lines, [2, 3, 6].into());
+        assert_eq!(outline.functions[0].lines, [(2, 0), (3, 0), (6, 0)].into());
         assert_eq!(outline.test_modules, ["tests"]);
     }
 }

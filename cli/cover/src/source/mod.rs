@@ -89,6 +89,7 @@ impl Sources {
                     .collect()
             });
             lines.retain(|it| *it == line || has_code.get((*it as usize).wrapping_sub(1)) != Some(&false));
+            let lines = lines.into_iter().map(|line| (line, 0)).collect();
             sources.add(
                 &path,
                 Function { name, line, lines, is_test: false, is_conditional: true },
@@ -99,7 +100,7 @@ impl Sources {
     }
 
     fn add(&mut self, path: &Path, function: Function, workspace: &Path) {
-        let lines = function.lines.iter().map(|line| (*line, self.functions.len()));
+        let lines = function.lines.keys().map(|line| (*line, self.functions.len()));
         self.files.entry(path.to_owned()).or_default().extend(lines);
         self.functions.push((path.strip_prefix(workspace).unwrap_or(path).display().to_string(), function));
     }

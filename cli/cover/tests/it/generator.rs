@@ -24,6 +24,7 @@ impl Generated {
             program.push("Ok(T::default())\n}");
         }
         program.push("fn work() {");
+        program.arms();
         for number in 0..functions {
             program.push(&format!("let _ = function_{number}::<u8>();"));
         }
@@ -37,6 +38,18 @@ impl Generated {
 
     fn push(&mut self, text: &str) {
         self.lines.extend(text.lines().map(str::to_owned));
+    }
+
+    /// Arms of one line. The test of each pattern runs, and only the last arm does.
+    fn arms(&mut self) {
+        self.push("match std::hint::black_box((\"get\", 7, &[1][..])) {");
+        for pattern in
+            ["(\"delete\", ..)", "(_, 100..=200, _)", "(_, _, [_, _])", "(_, it, _) if it > 999", "_"]
+        {
+            self.push(&format!("{pattern} => enter(line!()),"));
+            self.branches.insert(self.lines.len(), Vec::new());
+        }
+        self.push("}");
     }
 
     /// The calls have many forms, because a compiler may derive the count of any path from the others.
