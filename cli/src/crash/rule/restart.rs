@@ -89,7 +89,9 @@ impl<'a> Restart<'a> {
                 file != state && !next.appended.contains(*path) && !self.second.appended.contains(*path);
             let is_restored = [whole, self.second.file(&end.disk, path)].contains(&file)
                 || is_rewritten && (once.contains(&file) || may_differ_by_chance(file, once));
-            state != whole && !is_restored
+            let is_appended_again = next.appended.contains(*path)
+                && next.additions.get(*path) == self.repeated.additions.get(*path);
+            state != whole && !is_restored && !is_appended_again
         })
     }
 
