@@ -1,11 +1,10 @@
 //! Sends the bytes that sockets hold back, if their task does not return from its poll.
 //!
 //! A write has returned for those bytes. Its task may then compute for long, or end the process, and a reset would discard
-//! them. So one thread looks every 2 ms, and pushes the sockets that were held in its last round too. A handler of `exit`
-//! pushes all of them.
+//! them. So one thread pushes all held sockets every 2 ms, and a handler of `exit` does so once more.
 
 use std::cell::{OnceCell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
@@ -28,15 +27,7 @@ pub(crate) struct HeldSockets {
     pusher: OnceCell<Option<(&'static Pusher, &'static Thread)>>,
 }
 
-type List = Mutex<BTreeMap<RawFd, Age>>;
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Age {
-    /// Its poll will probably end soon. A push would split its packet, and the shard would wait for the list meanwhile.
-    New,
-    /// It has been held since the thread's last round.
-    Old,
-}
+type List = Mutex<BTreeSet<RawFd>>;
 
 /// The thread's view of all shards of the process.
 #[derive(Default)]
@@ -54,7 +45,7 @@ impl HeldSockets {
             return false;
         };
         self.open.borrow_mut().insert(fd.as_raw_fd(), fd.keep_open());
-        lock(&self.listed).insert(fd.as_raw_fd(), Age::New);
+        lock(&self.listed).insert(fd.as_raw_fd());
         if !pusher.has_added.load(SeqCst) {
             pusher.has_added.store(true, SeqCst);
             thread.unpark();
@@ -92,7 +83,7 @@ impl Pusher {
     )]
     fn start(&'static self) -> Option<Thread> {
         extern "C" fn push_at_exit() {
-            PUSHER.get().push_all(Age::New);
+            PUSHER.get().push_all();
         }
         // SAFETY: the handler is a safe function, and the C library only stores its address.
         if unsafe { libc::atexit(push_at_exit) } != 0 {
@@ -102,7 +93,7 @@ impl Pusher {
             loop {
                 thread::sleep(PERIOD);
                 let has_added = self.has_added.swap(false, SeqCst);
-                if !self.push_all(Age::Old) && !has_added {
+                if !self.push_all() && !has_added {
                     thread::park();
                 }
             }
@@ -111,15 +102,13 @@ impl Pusher {
         Some(started.ok()?.thread().clone())
     }
 
-    /// Pushes the sockets of at least `age_min`. Returns whether there was a socket of any age.
-    fn push_all(&self, age_min: Age) -> bool {
+    /// Returns whether there was a socket.
+    fn push_all(&self) -> bool {
         let mut has_any = false;
         for list in lock(&self.lists).iter().filter_map(Weak::upgrade) {
-            for (fd, age) in lock(&list).iter_mut() {
-                if std::mem::replace(age, Age::Old) >= age_min {
-                    // SAFETY: a descriptor is kept open while it is in its list, whose mutex this thread holds.
-                    push(&unsafe { BorrowedFd::borrow_raw(*fd) });
-                }
+            for fd in lock(&list).iter() {
+                // SAFETY: a descriptor is kept open while it is in its list, whose mutex this thread holds.
+                push(&unsafe { BorrowedFd::borrow_raw(*fd) });
                 has_any = true;
             }
         }

@@ -41,7 +41,7 @@ use crate::sys::{Address, Completion, CompletionHandler, Descriptor, OnDrop, Sub
 ///
 /// Short writes within one poll are coalesced into shared packets if more writes are likely to follow,
 /// because requests are still unread or the previous poll made several writes. The bytes are flushed when the
-/// task returns from its poll, or within about 4 ms if the task computes or blocks instead.
+/// task returns from its poll, or within about 2 ms if the task computes or blocks instead.
 pub struct UringStream {
     state: Rc<State>,
 }
