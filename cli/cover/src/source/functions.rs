@@ -95,7 +95,7 @@ impl Outline {
                 (TokenTree::Ident(word), _) if word == "else" => {}
                 (TokenTree::Ident(_) | TokenTree::Literal(_), _) => {
                     item.function.inspect(|index| {
-                        _ = self.functions[*index].lines.entry(line_of(first.span())).or_default()
+                        _ = self.functions[*index].lines.entry(line_of(first.span())).or_default();
                     });
                 }
                 (TokenTree::Group(group), _) => {
