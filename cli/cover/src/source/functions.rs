@@ -22,8 +22,8 @@ pub(crate) struct Function {
     /// That line, and those of the body with more than punctuation and `else`. Compilers give a closing brace to the code
     /// of several branches, so its count would mislead.
     ///
-    /// Each has the column from which its code counts. That is the `=>` of a match arm, because the test of a pattern also
-    /// runs if the arm does not.
+    /// Each line maps to the first column whose code counts. In a match arm, that is the column of the `=>`, because a
+    /// pattern is tested even if its arm does not run. On any other line, it is 0.
     pub(crate) lines: BTreeMap<u32, u32>,
     pub(crate) is_test: bool,
     /// Whether a binary can lack it although it is used: it is `const`, below `#[cfg]`, or within a macro.

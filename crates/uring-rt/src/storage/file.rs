@@ -62,7 +62,7 @@ struct State {
     is_local: bool,
     /// The file may be on a server, which the kernel would ask before it passes a read or write to a worker.
     may_be_remote: bool,
-    /// The exact answer, which is slow to get.
+    /// Whether the file is on a server. This is looked up only when needed, because the table of mounts is slow to read.
     is_remote: OnceCell<bool>,
     route: Route,
     alignment: Cell<Alignment>,
