@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fs, io};
 
 use programs_servers::find_root;
@@ -33,8 +34,10 @@ fn puma() -> Result<Scenario, Missing> {
     let root = find_root("debian")?;
     let scenario = Scenario::new(move |test, runner| {
         let root = root.clone();
+        // If SIGTERM arrives while Ruby initializes itself, Ruby exits with 1. It does that on Linux too.
         runner
-            .servers(test, "server", 1, move |_| script(&root, "exec puma --workers 2 --port 80 counter.ru"));
+            .servers(test, "server", 1, move |_| script(&root, "exec puma --workers 2 --port 80 counter.ru"))
+            .allow_shutdown_errors();
         counter::add_clients(test);
     });
     Ok(scenario.expect_lines(2, "booted in"))
@@ -85,7 +88,7 @@ fn postgres() -> Result<Scenario, Missing> {
         runner.servers(test, "server", 1, move |_| {
             script(&root, "exec ./postgres-entry.sh").user("root", 0).container(&own)
         });
-        counter::add_clients_with(test, move |_| {
+        let increment = move |_| {
             // The server takes the user's name from the socket.
             let psql = Program::executable("runuser").args([
                 "-u",
@@ -96,7 +99,19 @@ fn postgres() -> Result<Scenario, Missing> {
             let psql = psql.args(["-qtAc", "UPDATE counter SET count = count + 1 RETURNING count"]);
             let container = container.clone();
             async move { String::from_utf8(container.exec(psql).await.unwrap().stdout).ok()?.trim().parse().ok() }
+        };
+        // Under faults, `initdb` can take the whole run.
+        let first = increment.clone();
+        test.setup("ready", move |node| {
+            let increment = first.clone();
+            async move {
+                while increment(node.clone()).await.is_none() {
+                    node.sleep(Duration::from_millis(200)).await;
+                }
+                Ok(())
+            }
         });
+        counter::add_clients_with(test, increment);
     });
     Ok(scenario.expect_lines(1, "the data belongs to postgres"))
 }
