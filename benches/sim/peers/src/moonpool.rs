@@ -1,6 +1,7 @@
 //! The rows on moonpool-sim.
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -19,8 +20,11 @@ use crate::store::{self, Store};
 pub(crate) fn requests(each: u64) -> u64 {
     Executor::new(1).block_on(async move {
         let mut world = world();
-        let network = world.network_provider();
-        drop(spawn("server", serve(network.clone(), ADDRESS.to_owned())));
+        let network = world.network_provider(CLIENT_IP.into());
+        drop(spawn(
+            "server",
+            serve(world.network_provider(Ipv4Addr::new(10, 0, 0, 1).into()), ADDRESS.to_owned()),
+        ));
         let mut clients = spawn("clients", async move {
             let mut clients = Vec::new();
             for _ in 0..CLIENTS {
@@ -39,14 +43,14 @@ pub(crate) fn requests(each: u64) -> u64 {
     CLIENTS * each
 }
 
-/// 2 clients and a server through moonpool's builder. With 4 clients, the builder reports the run as stuck.
+/// 2 clients and a server through moonpool's builder.
 pub(crate) fn built_requests(each: u64) -> u64 {
     let builder = SimulationBuilder::new().set_iterations(1).set_debug_seeds(vec![1]);
     let report = builder
         .processes(1, || Box::new(Server))
-        .workload(Client { name: "client-0", each })
-        .workload(Client { name: "client-1", each })
-        .run();
+        .workload(Clients { each })
+        .run()
+        .expect("the builder must be valid");
     assert_eq!(report.successful_runs, 1, "{report:?}");
     2 * each
 }
@@ -71,28 +75,29 @@ impl Process for Server {
     }
 }
 
-struct Client {
-    name: &'static str,
+/// One workload runs both clients, because the end of the first workload resets all connections.
+struct Clients {
     each: u64,
 }
 
 #[async_trait]
-impl Workload for Client {
-    fn name(&self) -> &str {
-        self.name
+impl Workload for Clients {
+    fn name(&self) -> &'static str {
+        "clients"
     }
 
     async fn run(&mut self, context: &SimContext) -> SimulationResult<()> {
         let server =
             context.peer("server").ok_or_else(|| SimulationError::InvalidState("no server".into()))?;
-        // Clients connect one after the other, for the same reason as above.
-        context.time().sleep(Duration::from_millis(100 * context.client_id() as u64)).await.ok();
         let address = if server.contains(':') { server } else { format!("{server}:80") };
-        let outcome = async {
+        let client = async |number: u64| {
+            // Clients connect one after the other, for the same reason as above.
+            context.time().sleep(Duration::from_millis(100 * number)).await.ok();
             let mut stream = context.network().connect(&address).await?;
             send_requests(&mut stream, self.each).await
         };
-        outcome.await.map_err(|error: io::Error| SimulationError::InvalidState(error.to_string()))
+        let outcome = futures::future::try_join(client(0), client(1)).await;
+        outcome.map(drop).map_err(|error: io::Error| SimulationError::InvalidState(error.to_string()))
     }
 }
 
@@ -159,9 +164,10 @@ pub(crate) fn kv(seeds: u64) -> u64 {
     for seed in 0..seeds {
         Executor::new(seed).block_on(async move {
             let mut world = world_of(seed);
-            let (network, time) = (world.network_provider(), world.time_provider());
+            let (network, time) = (world.network_provider(CLIENT_IP.into()), world.time_provider());
             for server in 0..store::SERVERS {
-                drop(spawn("server", store_values(network.clone(), address_of(server))));
+                let network = world.network_provider(ip_of(server).into());
+                drop(spawn("server", store_values(network, address_of(server))));
             }
             let mut clients = spawn("clients", async move {
                 let clients: Vec<_> = (0..store::CLIENTS)
@@ -233,7 +239,11 @@ async fn store_values<N: NetworkProvider>(network: N, address: String) -> io::Re
 }
 
 fn address_of(server: u64) -> String {
-    format!("10.0.2.{}:80", server + 1)
+    format!("{}:80", ip_of(server))
+}
+
+fn ip_of(server: u64) -> Ipv4Addr {
+    Ipv4Addr::new(10, 0, 2, u8::try_from(server + 1).expect("a store has few servers"))
 }
 
 fn world() -> SimWorld {
@@ -259,3 +269,4 @@ async fn drive(world: &mut SimWorld, main: &mut JoinHandle<io::Result<()>>) -> i
 
 const CLIENTS: u64 = 4;
 const ADDRESS: &str = "10.0.0.1:80";
+const CLIENT_IP: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 1);
