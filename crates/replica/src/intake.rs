@@ -1,4 +1,4 @@
-//! Commands on their way from any thread to the node, in groups. A group is one entry of Raft and one table of replies.
+//! Commands on their way from any thread to the node, in batches. A batch is one entry of Raft and one table of replies.
 
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,7 @@ pub(crate) struct Intake<R> {
 }
 
 struct State<R> {
-    groups: Vec<Group<R>>,
+    batches: Vec<Batch<R>>,
     waiting: Load,
     /// Includes `waiting`.
     in_flight: Load,
@@ -33,13 +33,13 @@ pub(crate) struct Load {
     pub(crate) bytes: usize,
 }
 
-pub(crate) struct Group<R> {
+pub(crate) struct Batch<R> {
     /// Room for the header of the entry, and a record for each command.
     pub(crate) data: Vec<u8>,
     pub(crate) callers: Callers<R>,
 }
 
-/// The callers of one group.
+/// The callers of one batch.
 pub(crate) struct Callers<R> {
     pub(crate) load: Load,
     table: SharedTable<R>,
@@ -62,7 +62,7 @@ pub(crate) struct Signal {
 impl<R> Intake<R> {
     pub(crate) fn new() -> Self {
         let (waiting, in_flight) = Default::default();
-        let state = State { groups: Vec::new(), waiting, in_flight, expected: 0, is_closed: false };
+        let state = State { batches: Vec::new(), waiting, in_flight, expected: 0, is_closed: false };
         Self { state: Mutex::new(state), signal: Signal::default() }
     }
 
@@ -101,14 +101,14 @@ impl<R> Intake<R> {
         lock(&self.state).expected
     }
 
-    pub(crate) fn take(&self) -> Vec<Group<R>> {
+    pub(crate) fn take(&self) -> Vec<Batch<R>> {
         let mut state = lock(&self.state);
         state.waiting = Load::default();
         state.expected = 0;
-        std::mem::take(&mut state.groups)
+        std::mem::take(&mut state.batches)
     }
 
-    /// Answers the callers of a group, with a reply for each or with one error.
+    /// Answers the callers of a batch, with a reply for each or with one error.
     pub(crate) fn answer(&self, callers: &Callers<R>, outcome: Result<Vec<Option<R>>, CallError>) {
         let mut state = lock(&self.state);
         state.in_flight.calls -= callers.load.calls;
@@ -140,21 +140,21 @@ impl<R> Intake<R> {
             return Err(CallError::Busy);
         }
         let record_bytes = records::HEADER_BYTES + command.len();
-        if state.groups.last().is_none_or(|group| group.data.len() + record_bytes > GROUP_BYTES) {
-            let mut data = Vec::with_capacity(GROUP_HEADER_BYTES + record_bytes);
-            data.resize(GROUP_HEADER_BYTES, 0);
+        if state.batches.last().is_none_or(|batch| batch.data.len() + record_bytes > BATCH_BYTES) {
+            let mut data = Vec::with_capacity(BATCH_HEADER_BYTES + record_bytes);
+            data.resize(BATCH_HEADER_BYTES, 0);
             let table = Arc::new(Mutex::new(Table { outcome: None, wakers: Vec::new() }));
-            state.groups.push(Group { data, callers: Callers { load: Load::default(), table } });
+            state.batches.push(Batch { data, callers: Callers { load: Load::default(), table } });
         }
-        let State { groups, waiting, in_flight, expected, .. } = &mut *state;
-        let Group { data, callers } = groups.last_mut().expect("a group must be open");
+        let State { batches, waiting, in_flight, expected, .. } = &mut *state;
+        let Batch { data, callers } = batches.last_mut().expect("a batch must be open");
         records::push(data, |out| out.extend_from_slice(command));
         let place = (Arc::clone(&callers.table), callers.load.calls);
         for load in [&mut callers.load, &mut *waiting, in_flight] {
             load.calls += 1;
             load.bytes += command.len();
         }
-        let is_news = waiting.calls == 1 || waiting.calls == *expected || waiting.bytes >= BATCH_BYTES;
+        let is_news = waiting.calls == 1 || waiting.calls == *expected || waiting.bytes >= FULL_BYTES;
         drop(state);
         if is_news {
             self.signal.set();
@@ -185,13 +185,13 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// The kind of the entry, its origin and its number.
-pub(crate) const GROUP_HEADER_BYTES: usize = 17;
+pub(crate) const BATCH_HEADER_BYTES: usize = 17;
 /// Commands of this total size wait for no further ones.
-pub(crate) const BATCH_BYTES: usize = 1 << 20;
+pub(crate) const FULL_BYTES: usize = 1 << 20;
 /// Maximum number of commands in flight, and of reads.
 pub(crate) const CALLS_MAX: usize = 1 << 16;
-/// Maximum size of a group of several commands.
-const GROUP_BYTES: usize = 63 << 10;
+/// Maximum size of a batch of several commands.
+const BATCH_BYTES: usize = 63 << 10;
 const COMMAND_BYTES_MAX: usize = 4 << 20;
 /// Maximum size of all commands in flight.
 const CALL_BYTES_MAX: usize = 64 << 20;

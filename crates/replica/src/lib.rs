@@ -22,6 +22,9 @@ mod metrics;
 mod options;
 mod records;
 
+/// The decisions of the core, such as batching and recovery.
+mod mechanisms;
+
 /// Raft, the replicated state and the calls in flight, without I/O.
 mod consensus;
 

@@ -19,7 +19,7 @@ pub struct Member {
 
 /// A member as the log stores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Seat {
+pub(crate) struct MemberRecord {
     pub(crate) id: u64,
     pub(crate) address: String,
     pub(crate) is_voter: bool,
@@ -30,7 +30,7 @@ pub(crate) struct Seat {
 /// The membership after some entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Members {
-    pub(crate) current: BTreeMap<u64, Seat>,
+    pub(crate) current: BTreeMap<u64, MemberRecord>,
     /// No id is used twice.
     pub(crate) removed: BTreeSet<u64>,
 }
@@ -38,16 +38,16 @@ pub struct Members {
 impl Members {
     /// The first voters, by their ids, addresses and directories.
     pub fn founders(founders: impl IntoIterator<Item = (u64, String, u128)>) -> Self {
-        let seat = |(id, address, directory)| (id, Seat { id, address, is_voter: true, directory });
-        Self { current: founders.into_iter().map(seat).collect(), removed: BTreeSet::new() }
+        let member = |(id, address, directory)| (id, MemberRecord { id, address, is_voter: true, directory });
+        Self { current: founders.into_iter().map(member).collect(), removed: BTreeSet::new() }
     }
 
     pub(crate) fn voters(&self) -> impl Iterator<Item = u64> {
-        self.current.values().filter(|seat| seat.is_voter).map(|seat| seat.id)
+        self.current.values().filter(|member| member.is_voter).map(|member| member.id)
     }
 
     pub(crate) fn learners(&self) -> impl Iterator<Item = u64> {
-        self.current.values().filter(|seat| !seat.is_voter).map(|seat| seat.id)
+        self.current.values().filter(|member| !member.is_voter).map(|member| member.id)
     }
 
     /// Whether `holds` for a majority of the voters.
@@ -60,8 +60,11 @@ impl Members {
     }
 
     pub(crate) fn to_list(&self) -> Vec<Member> {
-        let member =
-            |seat: &Seat| Member { id: seat.id, address: seat.address.clone(), is_voter: seat.is_voter };
+        let member = |member: &MemberRecord| Member {
+            id: member.id,
+            address: member.address.clone(),
+            is_voter: member.is_voter,
+        };
         self.current.values().map(member).collect()
     }
 }

@@ -260,5 +260,6 @@ pub(crate) fn check_address(address: &str) -> Result<(), String> {
 const SNAPSHOT_BYTES: u64 = 64 << 20;
 /// The election timeout, in ticks.
 pub(crate) const ELECTION_TICKS: u8 = 10;
+pub(crate) const TIMEOUT: u64 = ELECTION_TICKS as u64;
 /// The memory that a pending event counts at least.
 pub(crate) const EVENT_BYTES_MIN: u64 = 256;

@@ -180,7 +180,7 @@ impl Cluster {
             }
             let Some(world) = &host.world else { continue };
             let mut node = Node::open(world, id, self.setup.nodes, self.setup.snapshot_entries)?;
-            node.core.raft().raft.set_check_quorum(self.setup.checks_quorum);
+            node.core.set_check_quorum(self.setup.checks_quorum);
             node.core.check(self.invariants.clone());
             host.node = Some(node);
             host.up_at = None;

@@ -116,7 +116,7 @@ fn snapshot_failover(
             .filter_map(|id| drive.cluster.node(id).map(|node| node.metrics().first_index - 1));
         let gone = kept.min().unwrap_or(0);
         // No log has the entries that the node lacks.
-        let lacks = drive.cluster.node(away).map_or(0, |node| node.raft().raft.raft_log.last_index());
+        let lacks = drive.cluster.node(away).map_or(0, |node| node.metrics().last_index);
         expect("the log is gone", &(lacks < gone), &true)?;
         while drive.cluster.outbox(away).is_none_or(|outbox| outbox.applied().get() < gone) {
             drive.step(&mut ignore)?;
@@ -128,7 +128,7 @@ fn snapshot_failover(
         while drive.cluster.leader() != Some(away) && drive.cluster.tick < TICKS_MAX {
             old = drive.cluster.leader().unwrap_or(old);
             if let Some(node) = drive.cluster.node(old).filter(|node| node.is_leader()) {
-                node.raft().transfer_leader(away);
+                node.transfer_leader(away);
             }
             drive.step(&mut ignore)?;
         }

@@ -77,7 +77,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         self.calls.applied_at = self.ticks;
         if !self.feed.is_empty() {
             for (number, topic, payload) in self.committed.events.take_unpublished() {
-                self.feed.publish(self.state.ledger.events + number, topic, payload);
+                self.feed.publish(self.state.metadata.events + number, topic, payload);
             }
         }
         if is_done {
@@ -101,7 +101,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         let within_entry = if self.committed.is_within_entry() { self.committed.events.count } else { 0 };
         // The leader must learn that this node wants each commit at once.
         self.is_status_due |= self.feed.is_empty();
-        self.feed.follow(prefix, self.state.ledger.events + within_entry)
+        self.feed.follow(prefix, self.state.metadata.events + within_entry)
     }
 
     fn finish_entry(&mut self, applying: Applying<M::Reply>) -> Result<(), Error> {
@@ -130,7 +130,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         let Entry { index, term, data, .. } = &entry;
         self.report(Fact::Applied { index: *index, term: *term, data, outbox: &self.state.outbox });
         self.raw.advance_apply_to(*index);
-        self.raw.mut_store().set_applied(*index);
+        self.raw.store_mut().set_applied(*index);
         self.snapshots.count_applied(&entry);
         self.answer_reads();
         self.settle();

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, VecDeque};
 use samestep_provider_traits::StorageProvider;
 use serde::{Deserialize, Serialize};
 
-use super::doubt::Standing;
-use super::{Core, TIMEOUT};
+use super::Core;
 use crate::error::Error;
 use crate::machine::Machine;
 use crate::members::tolerance;
+use crate::options::TIMEOUT;
 
 type Parts = Box<dyn Iterator<Item = Vec<u8>>>;
 
@@ -120,7 +120,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
                 return Ok(None);
             }
             if others.values().any(|count| 2 * count > voters) {
-                self.standing = Standing::Diverged(index);
+                self.recovery.handle_divergence(index);
             }
             return Err(Error::Diverged { id: self.options.id, index });
         }
@@ -130,7 +130,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     /// The first checks of a cluster follow each other closely. Later ones take about a fiftieth of the time at most.
     pub(super) fn is_check_due(&mut self) -> bool {
         let by_cost = u128::from(self.checks.cost) * 50 / self.options.tick().as_nanos();
-        let by_age = (1 << self.state.ledger.checks.min(16)).min(10 * TIMEOUT);
+        let by_age = (1 << self.state.metadata.checks.min(16)).min(10 * TIMEOUT);
         let is_due = self.checks.is_due
             && !self.checks.is_digesting
             && self.state.members.current.len() > 1

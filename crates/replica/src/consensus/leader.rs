@@ -4,25 +4,26 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use raft::eraftpb::{Entry, Message, MessageType};
+use raft::eraftpb::Entry;
 use samestep_emission::{Change, NodeId, Term};
 use samestep_provider_traits::{StorageProvider, assert_reachable};
 
+use super::Core;
 use super::invariants::Fact;
 use super::membership::Round;
 use super::state::{self, Note};
 use super::watchers::Watchers;
-use super::{Core, TIMEOUT};
 use crate::error::CallError;
 use crate::machine::Machine;
+use crate::options::TIMEOUT;
 
 pub(super) struct Leader {
     pub(super) term: u64,
     pub(super) elected_at: u64,
     /// The entries that Raft gets together, after the current flush.
     pub(super) inbox: Vec<Entry>,
-    /// The number of the next group of each origin.
-    pub(super) next_groups: BTreeMap<u64, u64>,
+    /// The number of the next batch of each origin.
+    pub(super) next_batches: BTreeMap<u64, u64>,
     /// By the index that they wait for.
     waiters: VecDeque<(u64, oneshot::Sender<()>)>,
     pub(super) watchers: Watchers,
@@ -95,16 +96,11 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         self.submit();
         let (waiter, applied) = oneshot::channel();
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.inbox.is_empty()) {
-            leader.waiters.push_back((self.raw.raft.raft_log.last_index(), waiter));
+            leader.waiters.push_back((self.raw.last_index(), waiter));
             // If the call has added no entry, an idle node may never apply another one.
             leader.handle_applied(self.state.applied());
         }
         applied
-    }
-
-    /// Whether entries wait for the next flush, which can take this node's commands along.
-    pub(crate) fn has_inbox(&self) -> bool {
-        self.leader.as_ref().is_some_and(|leader| !leader.inbox.is_empty())
     }
 
     /// Proposes the notes and changes that are due. Call it at each tick.
@@ -116,23 +112,23 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         if self.is_check_due() {
             self.push(state::note_entry(Note::Check));
         }
-        self.clock.keep_up_with(self.state.ledger.time_ms);
+        self.clock.keep_up_with(self.state.metadata.time_ms);
         let versions = self.state.members.current.keys().map(|id| self.version_of(*id).unwrap_or(0));
         let (version, now) = (versions.min().unwrap_or(0), self.clock.now());
         let Some(leader) = &mut self.leader else { return };
-        if version > leader.version.max(self.state.ledger.version) && !self.raw.raft.has_pending_conf() {
+        if version > leader.version.max(self.state.metadata.version) && !self.raw.has_pending_conf() {
             leader.version = version;
             leader.inbox.push(state::note_entry(Note::Version(version)));
         }
         // A note that is on its way will expire the same deadline.
-        if leader.time_ms <= self.state.ledger.time_ms && self.state.is_due(now) {
+        if leader.time_ms <= self.state.metadata.time_ms && self.state.is_due(now) {
             leader.time_ms = now;
             leader.inbox.push(state::note_entry(Note::Time(now)));
         }
     }
 
     pub(crate) fn check_leads(&self) -> Result<(), CallError> {
-        let leads = self.leader.is_some() && self.raw.raft.lead_transferee.is_none();
+        let leads = self.leader.is_some() && self.raw.transferee().is_none();
         if leads { Ok(()) } else { Err(self.refusal()) }
     }
 
@@ -142,22 +138,20 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
 
     /// Passes the inbox to Raft as one proposal. During a handover, the inbox waits.
     pub(super) fn submit(&mut self) {
-        let (raft, now) = (&mut self.raw.raft, self.clock.now());
-        let is_ready = |leader: &&mut Leader| !leader.inbox.is_empty() && raft.lead_transferee.is_none();
+        let now = self.clock.now();
+        let is_ready = |leader: &&mut Leader| !leader.inbox.is_empty() && self.raw.transferee().is_none();
         let Some(leader) = self.leader.as_mut().filter(is_ready) else { return };
         let mut entries = std::mem::take(&mut leader.inbox);
-        if now > leader.time_ms && entries.iter().any(|entry| state::group_id(entry).is_some()) {
+        if now > leader.time_ms && entries.iter().any(|entry| state::batch_id(entry).is_some()) {
             leader.time_ms = now;
             entries.insert(0, state::note_entry(Note::Time(now)));
         }
-        let mut message = Message { from: self.options.id, entries: entries.into(), ..Message::default() };
-        message.set_msg_type(MessageType::MsgPropose);
-        raft.step(message).expect("a leader that is a member must accept proposals");
+        self.raw.propose_all(entries);
     }
 
     /// Proposes the note that follows a change of membership.
     pub(super) fn settle(&mut self) {
-        if let (Some((index, _)), Some(leader)) = (self.state.ledger.unsettled, &mut self.leader)
+        if let (Some((index, _)), Some(leader)) = (self.state.metadata.unsettled, &mut self.leader)
             && leader.settled < index
         {
             leader.settled = index;
@@ -167,23 +161,17 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
 
     pub(super) fn tick_leader(&mut self) {
         let Some(leader) = &self.leader else { return };
-        let (elected_at, is_leaving) = (leader.elected_at, self.ticks <= leader.leaves_until);
+        let is_leaving = self.ticks <= leader.leaves_until;
         let is_active = |id: u64| {
-            let answered_at = self.peers.get(&id).and_then(|peer| peer.answered_at).unwrap_or(0);
-            id == self.options.id || self.ticks < answered_at.max(elected_at) + 2 * TIMEOUT
+            let responded_at = self.peers.responded_at(id).unwrap_or(0);
+            id == self.options.id || self.ticks < responded_at.max(leader.elected_at) + 2 * TIMEOUT
         };
-        // raft-rs would demand an answer in each of its fixed periods, so a single late one could depose the leader.
-        let active: Vec<u64> =
-            self.raw.raft.prs().iter().map(|(id, _)| *id).filter(|id| is_active(*id)).collect();
-        if self.raw.raft.check_quorum && !self.state.members.has_majority(is_active) {
+        if self.raw.checks_quorum() && !self.state.members.has_majority(is_active) {
             assert_reachable!("a leader steps down without a quorum");
             return self.step_down();
         }
-        for (id, progress) in self.raw.raft.mut_prs().iter_mut() {
-            progress.recent_active = active.contains(id);
-        }
-        self.raw.tick();
-        self.watch_progress();
+        self.raw.tick_leader(is_active);
+        self.peers.handle_progress(self.ticks, self.raw.committed(), |id| self.raw.matched(id).unwrap_or(0));
         self.promote_learner();
         if is_leaving || self.is_disk_stalled() {
             self.hand_over();
@@ -191,23 +179,22 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     }
 
     pub(super) fn step_down(&mut self) {
-        let term = self.raw.raft.term;
-        self.raw.raft.become_follower(term, raft::INVALID_ID);
+        self.raw.step_down();
         self.follow_role();
     }
 
     /// Starts an epoch of the outbox if this node has won an election. Ends the work of a leader if it has lost one.
     pub(super) fn follow_role(&mut self) {
-        let term = (self.is_leader() && !self.is_stopped).then_some(self.raw.raft.term);
+        let term = (self.is_leader() && !self.is_stopped).then_some(self.raw.term());
         if term == self.leader.as_ref().map(|leader| leader.term) {
             return;
         }
         self.leader = None;
         let Some(term) = term else { return };
         self.report(Fact::Leads { term });
-        self.peers.values_mut().for_each(|peer| peer.begin_term(self.ticks));
+        self.peers.handle_elected(self.ticks);
         self.checks.is_due = true;
-        self.clock.keep_up_with(self.state.ledger.time_ms);
+        self.clock.keep_up_with(self.state.metadata.time_ms);
         // Each command of this term follows these entries. An entry of an earlier leader may still set other limits.
         let start = Change::StartEpoch { term: Term::new(term), node: NodeId::new(self.options.id) };
         self.leader = Some(Leader {
@@ -217,7 +204,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
                 .iter()
                 .map(state::outbox_entry)
                 .collect(),
-            next_groups: BTreeMap::new(),
+            next_batches: BTreeMap::new(),
             waiters: VecDeque::new(),
             watchers: Watchers::new(&self.options, self.ticks),
             rounds: BTreeMap::new(),

@@ -5,10 +5,12 @@ use raft::eraftpb::{ConfChange, ConfChangeType, EntryType};
 use samestep_provider_traits::StorageProvider;
 
 use super::leader::Applied;
-use super::{Core, TIMEOUT, state};
+use super::{Core, state};
 use crate::error::{CallError, Error};
 use crate::machine::Machine;
-use crate::members::{Seat, tolerance};
+use crate::mechanisms::peers::{Health, is_within};
+use crate::members::{MemberRecord, tolerance};
+use crate::options::TIMEOUT;
 use crate::records::encode;
 
 /// The attempt of a learner to reach the entry that was committed when the attempt began.
@@ -20,15 +22,18 @@ pub(super) struct Round {
 
 impl<M: Machine, S: StorageProvider> Core<M, S> {
     /// Checks that a node may have this id and address. Returns the member with this id, if there is one.
-    pub(crate) fn check_member(&self, id: u64, address: &str) -> Result<Option<Seat>, CallError> {
+    pub(crate) fn check_member(&self, id: u64, address: &str) -> Result<Option<MemberRecord>, CallError> {
         self.check_leads()?;
         let members = &self.state.members;
-        let problem = match members.current.values().find(|seat| seat.id != id && seat.address == address) {
-            Some(Seat { id, address, .. }) => format!("member {id} is at {address}: remove it first"),
-            None if members.removed.contains(&id) => format!("member {id} was removed: use a new id"),
-            None if members.current.contains_key(&id) => return Ok(members.current.get(&id).cloned()),
-            None => return self.check_growth().map(|()| None),
-        };
+        let problem =
+            match members.current.values().find(|member| member.id != id && member.address == address) {
+                Some(MemberRecord { id, address, .. }) => {
+                    format!("member {id} is at {address}: remove it first")
+                }
+                None if members.removed.contains(&id) => format!("member {id} was removed: use a new id"),
+                None if members.current.contains_key(&id) => return Ok(members.current.get(&id).cloned()),
+                None => return self.check_growth().map(|()| None),
+            };
         Err(CallError::Invalid(problem))
     }
 
@@ -44,7 +49,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             return Err(CallError::Busy);
         }
         let is_voter = old.is_some_and(|old| old.is_voter);
-        self.propose_seat(&Seat { id, address: address.to_owned(), is_voter, directory })
+        self.propose_member(&MemberRecord { id, address: address.to_owned(), is_voter, directory })
     }
 
     /// The leader does not remove itself: the others might never learn that the change is committed.
@@ -60,10 +65,12 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         if !members.current.contains_key(&id) {
             return Err(CallError::Invalid(format!("no member has the id {id}")));
         }
-        let (healthy, silent): (Vec<u64>, Vec<u64>) =
-            members.voters().filter(|voter| *voter != id).partition(|voter| self.is_healthy(*voter));
+        let (healthy, silent): (Vec<u64>, Vec<u64>) = members
+            .voters()
+            .filter(|voter| *voter != id)
+            .partition(|voter| self.health(*voter) == Health::Healthy);
         if healthy.len() <= silent.len() {
-            let is_new = self.is_within(self.leader.as_ref().map(|leader| leader.elected_at), TIMEOUT);
+            let is_new = self.is_new_leader();
             return Err(if is_new {
                 CallError::Busy
             } else {
@@ -82,7 +89,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
 
     /// Whether a majority knows of the last change of the member `id`, so that the loss of the leader cannot hide it.
     pub(crate) fn is_settled(&self, id: u64) -> bool {
-        self.state.ledger.unsettled.is_none_or(|(_, changed)| changed != id)
+        self.state.metadata.unsettled.is_none_or(|(_, changed)| changed != id)
     }
 
     /// Checks that this node's founders cannot begin a second cluster after a loss that this one survives.
@@ -97,7 +104,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     /// Refuses further commands, and hands over. Returns the ticks that a successor may need.
     pub(crate) fn begin_close(&mut self) -> u64 {
         self.intake().close();
-        self.timer.is_off = true;
+        self.timer.turn_off();
         self.leave();
         self.handover_ticks()
     }
@@ -115,7 +122,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
 
     /// Asks the healthy voter with the longest log to take over.
     pub(super) fn hand_over(&mut self) {
-        if let Some(successor) = self.successor().filter(|_| self.raw.raft.lead_transferee.is_none()) {
+        if let Some(successor) = self.successor().filter(|_| self.raw.transferee().is_none()) {
             self.raw.transfer_leader(successor);
         }
     }
@@ -123,10 +130,11 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     /// A learner gets its vote after a round of at most an election timeout. Each further round may take one more, because
     /// a distant node always lags.
     pub(super) fn promote_learner(&mut self) {
-        let (committed, now) = (self.raw.raft.raft_log.committed, self.ticks);
+        let (committed, now) = (self.raw.committed(), self.ticks);
         for id in self.state.members.learners().collect::<Vec<_>>() {
-            let matched = self.raw.raft.prs().get(id).map_or(0, |progress| progress.matched);
-            let (is_healthy, Some(leader)) = (self.is_healthy(id), &mut self.leader) else { return };
+            let matched = self.raw.matched(id).unwrap_or(0);
+            let is_healthy = self.health(id) == Health::Healthy;
+            let Some(leader) = &mut self.leader else { return };
             let round =
                 leader.rounds.entry(id).or_insert(Round { number: 1, target: committed, began_at: now });
             if matched < round.target.max(1) || !is_healthy {
@@ -135,16 +143,15 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             let has_kept_up = now - round.began_at <= round.number * TIMEOUT;
             *round = Round { number: round.number + 1, target: committed, began_at: now };
             if has_kept_up {
-                let seat = Seat { is_voter: true, ..self.state.members.current[&id].clone() };
-                let _repeated_after_the_next_round = self.propose_seat(&seat);
+                let member = MemberRecord { is_voter: true, ..self.state.members.current[&id].clone() };
+                let _repeated_after_the_next_round = self.propose_member(&member);
             }
         }
     }
 
     /// Passes an applied change to Raft.
     pub(super) fn follow_membership(&mut self, change: &ConfChange) {
-        let conf_state =
-            self.raw.apply_conf_change(change).expect("a leader must propose only valid changes");
+        let conf_state = self.raw.apply_conf_change(change);
         debug_assert_eq!(conf_state.voters.len(), self.state.members.voters().count());
         // A new member needs a comparison.
         self.checks.is_due = true;
@@ -162,22 +169,20 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     }
 
     fn successor(&self) -> Option<u64> {
-        let others = self.state.members.voters().filter(|id| *id != self.options.id);
-        let matched = |id: &u64| self.raw.raft.prs().get(*id).map(|progress| progress.matched);
-        let is_new = self.is_within(Some(self.leader.as_ref()?.elected_at), TIMEOUT);
-        // A new leader has no answers yet.
-        others.filter(|id| self.is_healthy(*id) || (is_new && self.has_contact(*id))).max_by_key(matched)
+        let others = self.state.members.voters().filter(|id| self.leader.is_some() && *id != self.options.id);
+        // A new leader has no responses yet.
+        let is_fit =
+            |id: &u64| self.health(*id) == Health::Healthy || (self.is_new_leader() && self.has_contact(*id));
+        others.filter(is_fit).max_by_key(|id| self.raw.matched(*id))
     }
 
     /// Whether an election that has this node's vote may still be running.
     fn has_voted_lately(&self) -> bool {
-        ![raft::INVALID_ID, self.options.id].contains(&self.raw.raft.vote)
-            && self.has_contact(self.raw.raft.vote)
+        ![raft::INVALID_ID, self.options.id].contains(&self.raw.vote()) && self.has_contact(self.raw.vote())
     }
 
-    fn is_healthy(&self, id: u64) -> bool {
-        !self.is_silent(id)
-            && self.status(id).is_none_or(|status| !status.is_in_doubt && !status.is_disk_stalled)
+    fn is_new_leader(&self) -> bool {
+        is_within(self.leader.as_ref().map(|leader| leader.elected_at), self.ticks, TIMEOUT)
     }
 
     /// Refuses a further member if the cluster would then survive the loss of all founders that a member still has.
@@ -200,22 +205,22 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         Ok(())
     }
 
-    pub(crate) fn propose_seat(&mut self, seat: &Seat) -> Result<Applied, CallError> {
-        let kind = if seat.is_voter { ConfChangeType::AddNode } else { ConfChangeType::AddLearnerNode };
-        self.propose_membership(kind, seat.id, encode(seat))
+    pub(crate) fn propose_member(&mut self, member: &MemberRecord) -> Result<Applied, CallError> {
+        let kind = if member.is_voter { ConfChangeType::AddNode } else { ConfChangeType::AddLearnerNode };
+        self.propose_membership(kind, member.id, encode(member))
     }
 
     fn propose_membership(
         &mut self,
         kind: ConfChangeType,
         id: u64,
-        seat: Vec<u8>,
+        member: Vec<u8>,
     ) -> Result<Applied, CallError> {
         self.check_leads()?;
-        if self.raw.raft.has_pending_conf() || !self.serves() {
+        if self.raw.has_pending_conf() || !self.serves() {
             return Err(CallError::Busy);
         }
-        let mut change = ConfChange { node_id: id, context: seat.into(), ..ConfChange::default() };
+        let mut change = ConfChange { node_id: id, context: member.into(), ..ConfChange::default() };
         change.set_change_type(kind);
         let mut entry = state::entry(change.write_to_bytes().expect("a vector must accept all bytes"));
         entry.set_entry_type(EntryType::EntryConfChange);

@@ -4,24 +4,25 @@
 mod apply;
 mod calls;
 pub(crate) mod checks;
-pub(crate) mod doubt;
 mod election;
-mod flow;
 pub(crate) mod invariants;
 mod leader;
 mod membership;
-pub(crate) mod peers;
 mod persistence;
+mod raw_node;
 mod reads;
+pub(crate) mod recovery;
+mod replication;
 mod snapshots;
 pub(crate) mod state;
+pub(crate) mod status;
 pub(crate) mod watchers;
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use raft::eraftpb::{Message, MessageType};
-use raft::{Config, RawNode, StateRole, Storage};
+use raft::{StateRole, Storage};
 use samestep_emission::Outbox;
 use samestep_provider_traits::{RandomProvider, SeededRandom, StorageProvider};
 use samestep_wal::{LocalWal, RaftRsStore};
@@ -29,20 +30,22 @@ use samestep_wal::{LocalWal, RaftRsStore};
 use self::apply::Committed;
 use self::calls::Calls;
 use self::checks::Checks;
-use self::doubt::Standing;
-use self::election::ElectionTimer;
 use self::invariants::{Fact, Invariants};
 use self::leader::{Clock, Leader};
-use self::peers::Peer;
 use self::persistence::{Persistence, raise_commit};
+use self::raw_node::RawNode;
 use self::reads::Reads;
 use self::snapshots::Snapshots;
 use self::state::State;
+use self::status::Remote;
 use crate::error::{CallError, Error, WatchError};
 use crate::follow::Feed;
 use crate::machine::Machine;
+use crate::mechanisms::election::ElectionTimer;
+use crate::mechanisms::peers::{Health, Peers};
+use crate::mechanisms::recovery::{Recovery, RecoveryState};
 use crate::metrics::Metrics;
-use crate::options::{ELECTION_TICKS, Options};
+use crate::options::{Options, TIMEOUT};
 
 pub(crate) type Store<S> = RaftRsStore<LocalWal<S>>;
 
@@ -56,8 +59,9 @@ pub struct Core<M: Machine, S: StorageProvider> {
     ticks: u64,
     clock: Clock,
     timer: ElectionTimer,
-    standing: Standing,
-    peers: BTreeMap<u64, Peer>,
+    recovery: Recovery,
+    peers: Peers,
+    remotes: BTreeMap<u64, Remote>,
     is_status_due: bool,
     persistence: Persistence,
     outgoing: Vec<Message>,
@@ -81,7 +85,7 @@ pub(crate) struct Recovered<M, S: StorageProvider> {
     pub(crate) snapshot_bytes: u64,
     /// An entry of the store that is known to be committed.
     pub(crate) commit: u64,
-    pub(crate) standing: Standing,
+    pub(crate) recovery: RecoveryState,
 }
 
 impl<M: Machine, S: StorageProvider> Core<M, S> {
@@ -90,33 +94,20 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         recovered: Recovered<M, S>,
         random: SeededRandom,
     ) -> raft::Result<Self> {
-        let Recovered { mut store, state, snapshot_bytes, commit, standing } = recovered;
+        let Recovered { mut store, state, snapshot_bytes, commit, recovery } = recovered;
         raise_commit(&mut store, state.applied(), commit)?;
-        let config = Config {
-            id: options.id,
-            election_tick: ELECTION_TICKS.into(),
-            heartbeat_tick: 2,
-            applied: state.applied(),
-            max_size_per_msg: flow::MESSAGE_BYTES,
-            max_inflight_msgs: flow::MESSAGES_MAX,
-            max_committed_size_per_ready: 1 << 20,
-            check_quorum: true,
-            pre_vote: true,
-            // The next append, heartbeat or read index carries the commit index.
-            skip_bcast_commit: true,
-            ..Config::default()
-        };
-        let raw = RawNode::new(&config, store, &slog::Logger::root(slog::Discard, slog::o!()))?;
+        let raw = RawNode::new(options.id, state.applied(), store)?;
         Ok(Self {
             options: options.clone(),
             invariants: None,
-            incarnation: random.fork(&format!("start at {}", raw.raft.raft_log.last_index())).next_u64() | 1,
+            incarnation: random.fork(&format!("start at {}", raw.last_index())).next_u64() | 1,
             ticks: 0,
             clock: Clock::default(),
-            standing,
-            peers: BTreeMap::new(),
+            recovery: Recovery::new(recovery),
+            peers: Peers::new(options.id),
+            remotes: BTreeMap::new(),
             is_status_due: true,
-            persistence: Persistence::new(raw.raft.hard_state()),
+            persistence: Persistence::new(raw.hard_state()),
             outgoing: Vec::new(),
             committed: Committed::default(),
             feed: Feed::new(options.watch_bytes_max),
@@ -126,7 +117,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             checks: Checks::new(snapshot_bytes),
             leader: None,
             is_stopped: false,
-            timer: ElectionTimer::new(random, raw.raft.term),
+            timer: ElectionTimer::new(random, raw.term()),
             raw,
             state,
         })
@@ -141,7 +132,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     pub fn handle_tick(&mut self) {
         self.ticks += 1;
         self.watch_disk();
-        self.resolve_doubt();
+        self.advance_recovery();
         if self.is_leader() {
             self.tick_leader();
         } else {
@@ -161,7 +152,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     pub fn handle_message(&mut self, mut message: Message) -> Result<(), Error> {
         use MessageType as Kind;
 
-        self.compare_with_leader(&mut message)?;
+        self.check_log(&mut message)?;
         if !self.takes_part() {
             return Ok(());
         }
@@ -172,7 +163,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             // Raft repeats these messages. Until then, they take no memory.
             Kind::MsgAppend | Kind::MsgSnapshot if self.is_restoring() || self.committed.is_full() => {}
             Kind::MsgTimeoutNow if !self.may_campaign() => {}
-            _ => self.step(message),
+            _ => self.raw.step(message),
         }
         self.follow_role();
         Ok(())
@@ -189,13 +180,13 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             };
             self.report(Fact::Votes { term: message.term, candidate });
         }
-        self.shape(&mut messages);
+        self.limit_appends(&mut messages);
         messages
     }
 
     /// Whether this node was elected, as far as it knows.
     pub fn is_leader(&self) -> bool {
-        self.raw.raft.state == StateRole::Leader
+        self.raw.role() == StateRole::Leader
     }
 
     /// Whether this node leads, and has applied all entries of earlier leaders.
@@ -213,30 +204,35 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         &mut self.state.outbox
     }
 
-    /// Raft itself, for a test that starts an election or keeps a deposed leader.
-    pub fn raft(&mut self) -> &mut RawNode<Store<S>> {
-        &mut self.raw
+    /// Sets whether a leader without a quorum steps down, for a test that keeps a deposed leader.
+    pub fn set_check_quorum(&mut self, checks_quorum: bool) {
+        self.raw.set_check_quorum(checks_quorum);
+    }
+
+    /// Asks the member `id` to take over, for a test.
+    pub fn transfer_leader(&mut self, id: u64) {
+        self.raw.transfer_leader(id);
     }
 
     /// The state of this node.
     pub fn metrics(&self) -> Metrics {
-        let (raft, ids) = (&self.raw.raft, || self.state.members.current.keys().copied());
+        let ids = || self.state.members.current.keys().copied();
         Metrics {
             id: self.options.id,
-            term: raft.term,
+            term: self.raw.term(),
             leader: self.leader(),
             members: self.state.members.to_list(),
-            silent: ids().filter(|id| self.is_silent(*id)).collect(),
+            silent: ids().filter(|id| self.health(*id) <= Health::Stuck).collect(),
             progress: ids().map(|id| self.progress(id)).collect(),
-            version: self.state.ledger.version,
-            is_in_doubt: self.is_in_doubt(),
+            version: self.state.metadata.version,
+            is_in_doubt: self.recovery.is_recovering(),
             is_disk_stalled: self.is_disk_stalled(),
-            restored_index: self.state.ledger.restored_index,
+            restored_index: self.state.metadata.restored_index,
             first_index: self.raw.store().first_index().unwrap_or_default(),
             snapshot_index: self.snapshots.index,
             applied_index: self.state.applied(),
-            commit_index: raft.raft_log.committed,
-            last_index: raft.raft_log.last_index(),
+            commit_index: self.raw.committed(),
+            last_index: self.raw.last_index(),
             calls: self.intake().in_flight() + self.reads.len(),
             snapshots_made: self.snapshots.made,
             snapshots_installed: self.snapshots.installed,
@@ -258,12 +254,12 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     }
 
     pub(crate) fn leader(&self) -> Option<u64> {
-        Some(self.raw.raft.leader_id).filter(|leader| *leader != raft::INVALID_ID && !self.is_stopped)
+        self.raw.leader().filter(|_| !self.is_stopped)
     }
 
     /// The address of the leader, unless this node leads.
     pub(crate) fn leader_address(&self) -> Option<String> {
-        let leader = self.raw.raft.lead_transferee.or(self.leader()).filter(|id| *id != self.options.id);
+        let leader = self.raw.transferee().or(self.leader()).filter(|id| *id != self.options.id);
         Some(self.state.members.current.get(&leader?)?.address.clone())
     }
 
@@ -278,11 +274,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
 
     /// A follower with a stalled disk ignores its peers, so that their entries take no memory.
     fn takes_part(&self) -> bool {
-        self.knows_its_past() && (self.is_leader() || !self.is_disk_stalled())
-    }
-
-    fn step(&mut self, message: Message) {
-        let _obsolete = self.raw.step(message);
+        self.recovery.state() != RecoveryState::Recovering && (self.is_leader() || !self.is_disk_stalled())
     }
 
     fn report(&self, fact: Fact<'_>) {
@@ -304,5 +296,3 @@ impl<M: Machine, S: StorageProvider> fmt::Debug for Core<M, S> {
 
 /// The log's directory in that of the node.
 pub(crate) const LOG: &str = "log";
-/// The election timeout, in ticks.
-const TIMEOUT: u64 = ELECTION_TICKS as u64;

@@ -1,14 +1,15 @@
 //! Raft's `Ready`: its changes go to the log, and its messages wait for the flush that they depend on.
 
 use raft::eraftpb::{Entry, EntryType, HardState, Message, MessageType};
-use raft::{GetEntriesContext, Storage};
+use raft::{GetEntriesContext, Ready, Storage};
 use samestep_provider_traits::StorageProvider;
 use samestep_wal::LocalWal;
 
 use super::state::{self, Note};
-use super::{Core, LOG, Store, TIMEOUT};
+use super::{Core, LOG, Store};
 use crate::error::Error;
 use crate::machine::Machine;
+use crate::options::TIMEOUT;
 
 pub(super) struct Persistence {
     /// The hard state of the last `Ready`.
@@ -68,10 +69,8 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             self.submit();
         }
         self.ask_read_index();
-        if !self.raw.has_ready() {
-            return Ok(false);
-        }
-        self.handle_ready().map_err(|error| self.log_error(error))?;
+        let Some(ready) = self.raw.ready() else { return Ok(false) };
+        self.handle_ready(ready).map_err(|error| self.log_error(error))?;
         self.send_commit();
         Ok(true)
     }
@@ -85,7 +84,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         own.flushing =
             Some(Flush { vote: (own.hard_state.term, own.hard_state.vote), ..own.next_flush.take()? });
         own.synced_at = self.ticks;
-        let (flush, path) = (self.raw.mut_store().flush(), self.options.dir.join(LOG));
+        let (flush, path) = (self.raw.store_mut().flush(), self.options.dir.join(LOG));
         Some(async move { flush.await.map_err(|error| Error::log(path, error)) })
     }
 
@@ -107,7 +106,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         if self.persistence.is_fetching {
             return None;
         }
-        let (fetch, path) = (self.raw.mut_store().fetch()?, self.options.dir.join(LOG));
+        let (fetch, path) = (self.raw.store_mut().fetch()?, self.options.dir.join(LOG));
         self.persistence.is_fetching = true;
         Some(async move { fetch.await.map_err(|error| Error::log(path, error)) })
     }
@@ -115,7 +114,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     /// Handles the result of [`Self::poll_fetch`].
     pub fn handle_fetched(&mut self, (entries, context): (Vec<Entry>, GetEntriesContext)) {
         self.persistence.is_fetching = false;
-        self.raw.mut_store().offer(entries);
+        self.raw.store_mut().offer(entries);
         self.raw.on_entries_fetched(context);
     }
 
@@ -132,7 +131,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     }
 
     pub(super) fn is_syncing_vote(&self) -> bool {
-        self.persistence.durable_vote != (self.raw.raft.term, self.raw.raft.vote)
+        self.persistence.durable_vote != (self.raw.term(), self.raw.vote())
     }
 
     /// After this time, a leader hands over, and a follower ignores its peers. A disk that is always slow gets more
@@ -152,18 +151,17 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         }
     }
 
-    fn handle_ready(&mut self) -> raft::Result<()> {
-        let mut ready = self.raw.ready();
+    fn handle_ready(&mut self, mut ready: Ready) -> raft::Result<()> {
         if !ready.snapshot().is_empty() {
-            self.raw.mut_store().install_snapshot(ready.snapshot().clone())?;
+            self.raw.store_mut().install_snapshot(ready.snapshot().clone())?;
             self.begin_restore(ready.snapshot().get_metadata().index);
         }
-        self.raw.mut_store().append(&ready.take_entries())?;
+        self.raw.store_mut().append(&ready.take_entries())?;
         if let Some(new) = ready.hs() {
             // A new commit index alone is not stored, because the leader sends it again.
             let old = std::mem::replace(&mut self.persistence.hard_state, new.clone());
             if (new.term, new.vote) != (old.term, old.vote) {
-                self.raw.mut_store().set_hard_state(new.clone())?;
+                self.raw.store_mut().set_hard_state(new.clone())?;
                 self.is_status_due = true;
             }
         }

@@ -1,8 +1,8 @@
 //! Decides when a node makes a snapshot, and takes over those of a leader.
 
 use futures_channel::oneshot;
-use raft::eraftpb::{Entry, Message, MessageType};
-use raft::{ProgressState, SnapshotStatus, Storage};
+use raft::eraftpb::Entry;
+use raft::{SnapshotStatus, Storage};
 use samestep_provider_traits::{StorageProvider, assert_reachable};
 
 use super::Core;
@@ -11,6 +11,7 @@ use super::invariants::Fact;
 use super::state::{Header, Image, State};
 use crate::error::{Error, WatchError};
 use crate::machine::Machine;
+use crate::mechanisms::peers::Health;
 
 #[derive(Default)]
 pub(super) struct Snapshots {
@@ -84,16 +85,12 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     pub fn handle_saved(&mut self, header: &Header, file_bytes: u64) -> Result<(), Error> {
         self.snapshots.is_saving = false;
         // The snapshot of a leader may have overtaken this one.
-        if header.index <= self.snapshots.index || self.raw.snap().is_some() {
+        if header.index <= self.snapshots.index || self.raw.has_pending_snapshot() {
             return Ok(());
         }
-        let peers = self.raw.raft.prs().iter().filter(|(id, _)| self.is_leader() && !self.is_silent(**id));
-        let positions = peers.map(|(_, peer)| match peer.state {
-            ProgressState::Snapshot => peer.pending_snapshot,
-            ProgressState::Probe => peer.next_idx - 1,
-            ProgressState::Replicate => peer.matched,
-        });
-        let needed = positions.min().unwrap_or(u64::MAX);
+        let positions =
+            self.raw.positions().filter(|(id, _)| self.is_leader() && self.health(*id) > Health::Stuck);
+        let needed = positions.map(|(_, index)| index).min().unwrap_or(u64::MAX);
         let (budget, snapshots) = (self.snapshot_interval() + file_bytes, &mut self.snapshots);
         while let [(_, bytes), (next, _), ..] = snapshots.generations[..]
             && (next <= needed || snapshots.began_at_bytes - bytes > budget)
@@ -106,13 +103,13 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         snapshots.file_bytes = file_bytes;
         snapshots.made += 1;
         self.persistence.request_flush();
-        let compacted = self.raw.mut_store().compact(header.to_snapshot(), last_pruned + 1);
+        let compacted = self.raw.store_mut().compact(header.to_snapshot(), last_pruned + 1);
         compacted.map_err(|error| self.log_error(error))
     }
 
     /// Handles the end of the transfer that a `MsgSnapshot` of `term` for `peer` has begun.
     pub fn handle_snapshot_sent(&mut self, peer: u64, term: u64, has_arrived: bool) {
-        if term == self.raw.raft.term {
+        if term == self.raw.term() {
             self.raw.report_snapshot(
                 peer,
                 if has_arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure },
@@ -129,20 +126,13 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
 
     /// Begins a new cluster with the durable file of [`Image::first`].
     pub fn handle_founded(&mut self, header: &Header) {
-        let snapshot = Some(header.to_snapshot()).into();
-        let mut message =
-            Message { from: self.options.id, term: header.term, snapshot, ..Message::default() };
-        message.set_msg_type(MessageType::MsgSnapshot);
-        self.raw.raft.step(message).expect("an empty node must accept a snapshot");
-        self.raw.raft.become_follower(header.term, raft::INVALID_ID);
-        self.raw.raft.election_elapsed = 1;
+        self.raw.bootstrap(header.to_snapshot());
         self.timer.expire();
     }
 
     /// Returns the index of a snapshot to load. Pass its state to [`Self::handle_restored`].
     pub fn poll_restore(&mut self) -> Option<u64> {
-        let is_due = self.snapshots.restore == Restore::Due
-            && self.raw.raft.raft_log.persisted >= self.snapshots.index;
+        let is_due = self.snapshots.restore == Restore::Due && self.raw.persisted() >= self.snapshots.index;
         is_due.then(|| {
             self.snapshots.restore = Restore::Running;
             self.snapshots.index
@@ -171,7 +161,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     }
 
     pub(crate) fn is_restoring(&self) -> bool {
-        self.snapshots.restore != Restore::None || self.raw.snap().is_some()
+        self.snapshots.restore != Restore::None || self.raw.has_pending_snapshot()
     }
 
     /// Drops the old state, so that the node never has two in memory.

@@ -6,7 +6,7 @@ use samestep_emission::{Change, Index, Outbox};
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
-use crate::intake::GROUP_HEADER_BYTES;
+use crate::intake::BATCH_HEADER_BYTES;
 use crate::machine::{Events, Machine};
 use crate::members::Members;
 use crate::records::{self, encode};
@@ -18,12 +18,12 @@ pub struct State<M> {
     /// Also has the index of the last applied entry.
     pub(crate) outbox: Outbox,
     pub(crate) members: Members,
-    pub(crate) ledger: Ledger,
+    pub(crate) metadata: Metadata,
 }
 
 /// The numbers of the replicated state.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Ledger {
+pub(crate) struct Metadata {
     pub(crate) time_ms: u64,
     pub(crate) version: u32,
     /// The position of the last event.
@@ -46,7 +46,7 @@ pub struct Header {
 /// The state after one entry, while it is written.
 pub struct Image {
     pub(crate) header: Header,
-    pub(crate) ledger: Ledger,
+    pub(crate) metadata: Metadata,
     pub(crate) outbox: Vec<u8>,
     pub(crate) parts: Box<dyn Iterator<Item = Vec<u8>>>,
 }
@@ -64,7 +64,7 @@ pub(super) enum Note {
     Check,
 }
 
-/// An entry while it is applied. A group of commands may take several turns.
+/// An entry while it is applied. A batch of commands may take several turns.
 pub(crate) struct Applying<R> {
     pub(super) entry: Entry,
     /// The records of the commands that are left.
@@ -104,14 +104,14 @@ impl<M: Machine> State<M> {
     /// Begins a cluster with this machine, and without watches. The image counts as entry 1, so each other node begins
     /// with a snapshot of the leader.
     pub(crate) fn into_first_image(self, members: Members, version: u32) -> Image {
-        let ledger = Ledger {
-            version: self.ledger.version.max(version),
+        let metadata = Metadata {
+            version: self.metadata.version.max(version),
             checks: 0,
             unsettled: None,
             restored_index: Some(self.applied()).filter(|index| *index > 0),
-            ..self.ledger
+            ..self.metadata
         };
-        let mut state = Self { machine: self.machine, outbox: Outbox::default(), members, ledger };
+        let mut state = Self { machine: self.machine, outbox: Outbox::default(), members, metadata };
         let upgraded = state.outbox.apply_entry(Index::new(1), &Outbox::upgrade_record());
         assert!(matches!(upgraded, Ok(Ok(_))), "a new outbox must accept the upgrade record");
         state.image(1)
@@ -120,7 +120,12 @@ impl<M: Machine> State<M> {
     /// `term` is that of the last applied entry.
     pub(super) fn image(&self, term: u64) -> Image {
         let header = Header { index: self.applied(), term, members: self.members.clone() };
-        Image { header, ledger: self.ledger, outbox: self.outbox.snapshot(), parts: self.machine.snapshot() }
+        Image {
+            header,
+            metadata: self.metadata,
+            outbox: self.outbox.snapshot(),
+            parts: self.machine.snapshot(),
+        }
     }
 
     /// Applies all of `entry`, for a state that has no node.
@@ -131,9 +136,9 @@ impl<M: Machine> State<M> {
         self.finish(&applying, &events, |_| {})
     }
 
-    /// Applies `entry`, unless it is a group. Call [`Self::run`] and [`Self::finish`] after it.
+    /// Applies `entry`, unless it is a batch. Call [`Self::run`] and [`Self::finish`] after it.
     pub(super) fn begin(&mut self, entry: Entry, events: &mut Events) -> Result<Applying<M::Reply>, Error> {
-        events.reset(self.ledger.time_ms, self.ledger.version);
+        events.reset(self.metadata.time_ms, self.metadata.version);
         let mut applying =
             Applying { entry, rest: Bytes::new(), expiries_left: 0, replies: None, is_change: false };
         let Applying { entry, rest, expiries_left, is_change, .. } = &mut applying;
@@ -150,28 +155,28 @@ impl<M: Machine> State<M> {
                 events.count = 0;
                 *is_change = true;
             }
-            Some(&GROUP) if entry.data.len() >= GROUP_HEADER_BYTES => {
-                *rest = entry.data.slice(GROUP_HEADER_BYTES..);
+            Some(&BATCH) if entry.data.len() >= BATCH_HEADER_BYTES => {
+                *rest = entry.data.slice(BATCH_HEADER_BYTES..);
                 *is_change = true;
             }
             Some(_) => {
                 let note = note(entry).ok_or(unsupported)?;
                 self.apply_note(note)?;
-                events.reset(self.ledger.time_ms, self.ledger.version);
+                events.reset(self.metadata.time_ms, self.metadata.version);
                 *expiries_left = if matches!(note, Note::Time(_)) { EXPIRIES_MAX } else { 0 };
             }
         }
         Ok(applying)
     }
 
-    /// Calls the machine for a group or a time, until `must_pause`. Returns whether the entry has no work left.
+    /// Calls the machine for a batch or a time, until `must_pause`. Returns whether the entry has no work left.
     pub(super) fn run(
         &mut self,
         applying: &mut Applying<M::Reply>,
         events: &mut Events,
         must_pause: &mut impl FnMut() -> bool,
     ) -> Result<bool, Error> {
-        while applying.expiries_left > 0 && self.is_due(self.ledger.time_ms) {
+        while applying.expiries_left > 0 && self.is_due(self.metadata.time_ms) {
             applying.expiries_left -= 1;
             applying.is_change = true;
             self.machine.expire(events);
@@ -203,7 +208,7 @@ impl<M: Machine> State<M> {
         mut notify: impl FnMut(samestep_emission::Target),
     ) -> Result<(), Error> {
         let (entry, index) = (&applying.entry, Index::new(applying.entry.index));
-        self.ledger.events += events.count;
+        self.metadata.events += events.count;
         let outcome = if let Some(record) = body(entry, OUTBOX) {
             // A change is rejected if it has become obsolete, such as the acknowledgement of a removed watch.
             self.outbox.apply_entry(index, record).map(drop)
@@ -230,15 +235,15 @@ impl<M: Machine> State<M> {
 
     fn apply_note(&mut self, note: Note) -> Result<(), Error> {
         match note {
-            Note::Time(time_ms) => self.ledger.time_ms = self.ledger.time_ms.max(time_ms),
+            Note::Time(time_ms) => self.metadata.time_ms = self.metadata.time_ms.max(time_ms),
             Note::Version(version) => {
                 check_version::<M>(version)?;
-                self.ledger.version = self.ledger.version.max(version);
+                self.metadata.version = self.metadata.version.max(version);
             }
             Note::Settled(index) => {
-                self.ledger.unsettled = self.ledger.unsettled.filter(|(at, _)| *at > index);
+                self.metadata.unsettled = self.metadata.unsettled.filter(|(at, _)| *at > index);
             }
-            Note::Check => self.ledger.checks += 1,
+            Note::Check => self.metadata.checks += 1,
         }
         Ok(())
     }
@@ -249,10 +254,10 @@ impl<M: Machine> State<M> {
             self.members.current.remove(&change.node_id);
             self.members.removed.insert(change.node_id);
         } else {
-            let seat = postcard::from_bytes(&change.context).map_err(|_| Error::Unsupported { index })?;
-            self.members.current.insert(change.node_id, seat);
+            let member = postcard::from_bytes(&change.context).map_err(|_| Error::Unsupported { index })?;
+            self.members.current.insert(change.node_id, member);
         }
-        self.ledger.unsettled = Some((index, change.node_id));
+        self.metadata.unsettled = Some((index, change.node_id));
         Ok(())
     }
 }
@@ -261,16 +266,16 @@ pub(crate) fn check_version<M: Machine>(needed: u32) -> Result<(), Error> {
     if needed <= M::VERSION { Ok(()) } else { Err(Error::Outdated { version: M::VERSION, needed }) }
 }
 
-/// Fills in the header of a group. `origin` is the incarnation of its node, which numbers its groups.
-pub(super) fn seal_group(mut data: Vec<u8>, origin: u64, number: u64) -> Bytes {
-    data[0] = GROUP;
-    data[1..GROUP_HEADER_BYTES].copy_from_slice([origin, number].map(u64::to_le_bytes).as_flattened());
+/// Fills in the header of a batch. `origin` is the incarnation of its node, which numbers its batches.
+pub(super) fn seal_batch(mut data: Vec<u8>, origin: u64, number: u64) -> Bytes {
+    data[0] = BATCH;
+    data[1..BATCH_HEADER_BYTES].copy_from_slice([origin, number].map(u64::to_le_bytes).as_flattened());
     data.into()
 }
 
-/// The origin and the number of the group that `entry` has, if any.
-pub(super) fn group_id(entry: &Entry) -> Option<(u64, u64)> {
-    let (origin, rest) = body(entry, GROUP)?.split_first_chunk()?;
+/// The origin and the number of the batch that `entry` has, if any.
+pub(super) fn batch_id(entry: &Entry) -> Option<(u64, u64)> {
+    let (origin, rest) = body(entry, BATCH)?.split_first_chunk()?;
     Some((u64::from_le_bytes(*origin), u64::from_le_bytes(*rest.first_chunk()?)))
 }
 
@@ -311,5 +316,5 @@ const EXPIRIES_MAX: u32 = 1 << 20;
 // The first byte of an entry. Only version 1 has written the first kind.
 const COMMAND: u8 = 1;
 const OUTBOX: u8 = 2;
-const GROUP: u8 = 3;
+const BATCH: u8 = 3;
 const NOTE: u8 = 4;

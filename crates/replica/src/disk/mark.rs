@@ -8,7 +8,7 @@ use std::io;
 use samestep_provider_traits::{File, Metadata, OpenOptions, StorageProvider};
 
 use super::Directory;
-use crate::consensus::doubt::Promises;
+use crate::consensus::recovery::Promises;
 use crate::error::Error;
 use crate::records::encode;
 

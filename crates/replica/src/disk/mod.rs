@@ -14,12 +14,13 @@ use samestep_wal::{Index, LocalWal, LogId, StateRecord};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::doubt::{Promises, Standing};
+use crate::consensus::recovery::Promises;
 use crate::consensus::state::{Header, State};
 use crate::consensus::{Core, LOG, Recovered, Store};
 use crate::entropy;
 use crate::error::Error;
 use crate::machine::Machine;
+use crate::mechanisms::recovery::RecoveryState;
 use crate::options::Options;
 use crate::records::encode;
 
@@ -56,8 +57,8 @@ impl<S: StorageProvider> Directory<S> {
         let (path, log) = (this.path.join(LOG), this.open_log(world, options, &random).await?);
         let newest = this.clean_up().await?;
         this.claim(&log, options.id, newest.is_some(), &random).await?;
-        let mut standing = this.read_slot(&log, STANDING)?.unwrap_or_default();
-        if let Standing::Diverged(index) = standing {
+        let mut recovery = this.read_slot(&log, RECOVERY)?.unwrap_or_default();
+        if let RecoveryState::Diverged(index) = recovery {
             return Err(Error::Diverged { id: options.id, index });
         }
         let (header, state, snapshot_bytes) = match newest {
@@ -70,12 +71,12 @@ impl<S: StorageProvider> Directory<S> {
         let mark =
             this.read_mark().await?.filter(|mark| mark.commit <= kept.commit && mark.vote <= kept.vote);
         if mark.is_none() {
-            standing = Standing::InDoubt;
-            this.store_standing(&log, standing).await?;
+            recovery = RecoveryState::Recovering;
+            this.store_recovery(&log, recovery).await?;
             this.write_mark(Promises::default()).await?;
         }
         let commit = mark.map_or(0, |mark| mark.commit);
-        let core = Core::new(options, Recovered { store, state, snapshot_bytes, commit, standing }, random);
+        let core = Core::new(options, Recovered { store, state, snapshot_bytes, commit, recovery }, random);
         Ok((this, core.map_err(|error| Error::log(path, error))?))
     }
 
@@ -99,10 +100,15 @@ impl<S: StorageProvider> Directory<S> {
         self.write_slot(log, IDENTITY, encode(&identity)).await
     }
 
-    pub(crate) async fn store_standing(&self, log: &LocalWal<S>, standing: Standing) -> Result<(), Error> {
+    pub(crate) async fn store_recovery(
+        &self,
+        log: &LocalWal<S>,
+        recovery: RecoveryState,
+    ) -> Result<(), Error> {
         // After a restart, the node needs the answers of its peers again.
-        let standing = if standing == Standing::CatchingUp { Standing::InDoubt } else { standing };
-        self.write_slot(log, STANDING, encode(&standing)).await
+        let recovery =
+            if recovery == RecoveryState::CatchingUp { RecoveryState::Recovering } else { recovery };
+        self.write_slot(log, RECOVERY, encode(&recovery)).await
     }
 
     pub(crate) fn snapshot_path(&self, index: u64) -> PathBuf {
@@ -119,7 +125,7 @@ impl<S: StorageProvider> Directory<S> {
         let segment_bytes = (options.snapshot_bytes / 4).clamp(16 << 10, 64 << 20).next_multiple_of(4096);
         let log_id = LogId::new(entropy::unique(random).to_le_bytes());
         let log_options = samestep_wal::Options::default().new_log_id(log_id).segment_bytes(segment_bytes);
-        let log_options = log_options.buffer_bytes(GROUP_BYTES);
+        let log_options = log_options.buffer_bytes(SYNC_BYTES);
         let opened = Box::pin(LocalWal::open(self.storage.clone(), world.task(), &path, log_options)).await;
         Ok(opened.map_err(|error| Error::storage(&path, error))?.0)
     }
@@ -211,8 +217,8 @@ fn kept_promises<S: StorageProvider>(store: &Store<S>) -> raft::Result<Promises>
 const SNAPSHOT: &str = "snapshot-";
 /// The state slot of the identity. Its `aux` field has the version of the directory's format.
 const IDENTITY: u16 = 2;
-const STANDING: u16 = 3;
+const RECOVERY: u16 = 3;
 const VERSION: u64 = 2;
 /// The log writes up to this many bytes with one sync.
-const GROUP_BYTES: usize = 8 << 20;
+const SYNC_BYTES: usize = 8 << 20;
 const LATER_RELEASE: &str = "a later release of samestep-replica has written it: upgrade this node";

@@ -5,13 +5,13 @@ use std::path::Path;
 use raft::{GetEntriesContext, Storage};
 use samestep_provider_traits::{FileKind, Providers, StorageProvider};
 
-use super::{Directory, STANDING};
+use super::{Directory, RECOVERY};
 use crate::consensus::Store;
-use crate::consensus::doubt::Standing;
 use crate::consensus::state::State;
 use crate::entropy;
 use crate::error::Error;
 use crate::machine::Machine;
+use crate::mechanisms::recovery::RecoveryState;
 use crate::options::Options;
 
 impl<S: StorageProvider> Directory<S> {
@@ -42,7 +42,7 @@ impl<S: StorageProvider> Directory<S> {
             newest.ok_or_else(|| unusable("it has no snapshot: name the directory that contains `log`"))?;
         let log = self.open_log(world, options, &entropy::stream(world, "restore")).await?;
         self.identity(&log)?.ok_or_else(|| unusable("its log is missing: name its snapshot file instead"))?;
-        if let Some(Standing::Diverged(_)) = self.read_slot(&log, STANDING)? {
+        if let Some(RecoveryState::Diverged(_)) = self.read_slot(&log, RECOVERY)? {
             return Err(unusable(
                 "its state differs from that of its majority: use another node's directory",
             ));

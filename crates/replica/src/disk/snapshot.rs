@@ -1,4 +1,4 @@
-//! The records of a snapshot: its header, the ledger, the outbox, and the parts of the machine. A backup is a snapshot.
+//! The records of a snapshot: its header, the metadata, the outbox, and the parts of the machine. A backup is a snapshot.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +7,7 @@ use samestep_provider_traits::StorageProvider;
 
 use super::Directory;
 use super::blocks::MADE;
-use crate::consensus::state::{Header, Image, Ledger, State, check_version};
+use crate::consensus::state::{Header, Image, Metadata, State, check_version};
 use crate::error::Error;
 use crate::machine::Machine;
 use crate::records::{self, encode};
@@ -43,9 +43,9 @@ impl<S: StorageProvider> Directory<S> {
         partial: PathBuf,
         path: &Path,
     ) -> Result<(Header, u64), Error> {
-        let Image { header, ledger, outbox, parts } = image;
+        let Image { header, metadata, outbox, parts } = image;
         let mut file = self.write_blocks(partial).await?;
-        let own = [(HEADER, encode(&header)), (LEDGER, encode(&ledger)), (OUTBOX, outbox)];
+        let own = [(HEADER, encode(&header)), (METADATA, encode(&metadata)), (OUTBOX, outbox)];
         let mut block = Vec::new();
         for (kind, bytes) in own.into_iter().chain(parts.map(|part| (PART, part))) {
             let mut rest = &bytes[..];
@@ -75,7 +75,7 @@ impl<S: StorageProvider> Directory<S> {
     ) -> Result<(Header, State<M>, u64), Error> {
         let missing = Error::storage(&path, "the file is missing");
         let mut file = self.read_blocks(path).await?.ok_or(missing)?;
-        let (mut header, mut ledger) = (Header::default(), Ledger::default());
+        let (mut header, mut metadata) = (Header::default(), Metadata::default());
         let (mut outbox, mut machine, mut pieces) = (Vec::new(), M::default(), Vec::new());
         while let Some(block) = file.next().await? {
             let mut rest = &block[..];
@@ -89,9 +89,9 @@ impl<S: StorageProvider> Directory<S> {
                 match kind {
                     PIECE => continue,
                     HEADER => header = postcard::from_bytes(bytes).map_err(|_| file.corrupt())?,
-                    LEDGER => {
-                        ledger = postcard::from_bytes(bytes).map_err(|_| file.corrupt())?;
-                        check_version::<M>(ledger.version)?;
+                    METADATA => {
+                        metadata = postcard::from_bytes(bytes).map_err(|_| file.corrupt())?;
+                        check_version::<M>(metadata.version)?;
                     }
                     OUTBOX => outbox.extend_from_slice(bytes),
                     PART => machine
@@ -104,7 +104,7 @@ impl<S: StorageProvider> Directory<S> {
         }
         let outbox = Outbox::restore(&outbox).map_err(|error| Error::storage(&file.path, error))?;
         let members = header.members.clone();
-        Ok((header, State { machine, outbox, members, ledger }, file.len))
+        Ok((header, State { machine, outbox, members, metadata }, file.len))
     }
 }
 
@@ -114,6 +114,6 @@ const OUTBOX: u8 = 2;
 const PART: u8 = 3;
 /// The next record continues this one.
 const PIECE: u8 = 4;
-const LEDGER: u8 = 5;
+const METADATA: u8 = 5;
 /// Maximum length of a piece. A block ends with the record that reaches this size.
 const BLOCK_BYTES: usize = 256 << 10;

@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::channel::{MALFORMED, invalid};
 use super::queue::Frame;
-use crate::consensus::peers::Status;
+use crate::consensus::status::Status;
 use crate::consensus::watchers::{Cursor, WatchId};
 use crate::disk::Identity;
-use crate::members::Seat;
+use crate::members::MemberRecord;
 use crate::records::{self, encode};
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -21,9 +21,9 @@ pub(crate) enum Request {
     /// Asks for [`Response::Identity`].
     Identify,
     /// Frames of [`Record`]s follow.
-    Link(Greeting, Lane),
+    Link(Hello, LinkKind),
     /// A frame with Raft's message follows, then one for each block of the file, and an empty one.
-    Snapshot(Greeting),
+    Snapshot(Hello),
     /// Starts the watch if there is no cursor. Frames of acknowledgements follow.
     Watch(WatchId, Option<Cursor>),
     /// Removes the watch.
@@ -34,17 +34,17 @@ pub(crate) enum Request {
 
 /// A node has two connections to each peer, so that no heartbeat or vote waits behind entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Lane {
+pub(crate) enum LinkKind {
     Control,
     Entries,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Greeting {
+pub(crate) struct Hello {
     pub(crate) cluster: u128,
-    pub(crate) from: Seat,
+    pub(crate) from: MemberRecord,
     /// The node that the caller expects.
-    pub(crate) to: Seat,
+    pub(crate) to: MemberRecord,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -54,7 +54,7 @@ pub(crate) enum Response {
     Refused(String),
     /// The caller is no member any more.
     Removed,
-    Identity(Introduction),
+    Identity(NodeInfo),
     NotLeading {
         leader: Option<String>,
     },
@@ -71,7 +71,7 @@ pub(crate) enum Response {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Introduction {
+pub(crate) struct NodeInfo {
     pub(crate) identity: Identity,
     pub(crate) founders: Vec<(u64, String)>,
     /// The version of the node's machine.
@@ -136,31 +136,31 @@ const STATUS: u8 = 2;
 
 #[cfg(test)]
 mod tests {
-    use super::{Cursor, Greeting, Identity, Introduction, Lane, Request, Response, Seat, WatchId};
+    use super::{Cursor, Hello, Identity, LinkKind, MemberRecord, NodeInfo, Request, Response, WatchId};
     use crate::records::encode;
 
     /// Nodes of two releases work together during an upgrade.
     #[test]
     fn version_2_keeps_its_bytes() {
-        let seat = |id| Seat { id, address: "a:1".into(), is_voter: true, directory: 9 };
-        let greeting = || Greeting { cluster: 300, from: seat(1), to: seat(2) };
+        let member = |id| MemberRecord { id, address: "a:1".into(), is_voter: true, directory: 9 };
+        let hello = || Hello { cluster: 300, from: member(1), to: member(2) };
         let identity = Identity { id: 1, directory: 2, cluster: Some(3) };
-        let introduction = Introduction { identity, founders: Vec::new(), version: 4, restores: true };
+        let info = NodeInfo { identity, founders: Vec::new(), version: 4, restores: true };
         let (watch, after) = (WatchId { name: 5, fingerprint: 6 }, Cursor { seq: 7, history: 8 });
         for (found, expected) in [
             (encode(&Request::Identify), &b"\0"[..]),
             (
-                encode(&Request::Link(greeting(), Lane::Entries)),
+                encode(&Request::Link(hello(), LinkKind::Entries)),
                 b"\x01\xac\x02\x01\x03a:1\x01\x09\x02\x03a:1\x01\x09\x01",
             ),
-            (encode(&Request::Snapshot(greeting()))[..1].to_vec(), b"\x02"),
+            (encode(&Request::Snapshot(hello()))[..1].to_vec(), b"\x02"),
             (encode(&Request::Watch(watch, Some(after))), b"\x03\x05\x06\x01\x07\x08"),
             (encode(&Request::Cancel(watch)), b"\x04\x05\x06"),
             (encode(&Request::Change { cluster: 1 }), b"\x05\x01"),
             (encode(&Response::Accepted), b"\0"),
             (encode(&Response::Refused("r".into())), b"\x01\x01r"),
             (encode(&Response::Removed), b"\x02"),
-            (encode(&Response::Identity(introduction)), b"\x03\x01\x02\x01\x03\0\x04\x01"),
+            (encode(&Response::Identity(info)), b"\x03\x01\x02\x01\x03\0\x04\x01"),
             (encode(&Response::NotLeading { leader: None }), b"\x04\0"),
             (encode(&Response::Watching { after, members: Vec::new() }), b"\x05\x07\x08\0"),
             (encode(&[Response::Gone, Response::Busy, Response::Unknown]), b"\x06\x07\x08"),

@@ -6,16 +6,15 @@ use super::Node;
 use crate::disk::Identity;
 use crate::error::Error;
 use crate::machine::Machine;
-use crate::members::Seat;
-use crate::net::protocol::{Greeting, Response};
+use crate::members::MemberRecord;
+use crate::net::protocol::{Hello, Response};
 
 impl<M: Machine, P: Providers> Node<M, P> {
     /// # Errors
     ///
     /// [`Error::LostDirectory`] if this node is empty, and a cluster knows its id with another directory.
-    pub(super) async fn admit(&self, greeting: &Greeting) -> Result<Response, Error> {
-        let (Identity { id, directory, .. }, Greeting { cluster, from, to }) =
-            (self.identity.get(), greeting);
+    pub(super) async fn admit(&self, hello: &Hello) -> Result<Response, Error> {
+        let (Identity { id, directory, .. }, Hello { cluster, from, to }) = (self.identity.get(), hello);
         if to.id != id {
             return Ok(Response::Refused(format!("the address belongs to node {id}, not to node {}", to.id)));
         }
@@ -35,7 +34,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
             }
             Some(_) if self.was_removed(from.id) => Ok(Response::Removed),
             Some(_) => {
-                self.greeted.borrow_mut().extend([from, to].map(|seat| (seat.id, seat.clone())));
+                self.announced.borrow_mut().extend([from, to].map(|member| (member.id, member.clone())));
                 Ok(Response::Accepted)
             }
         }
@@ -54,13 +53,13 @@ impl<M: Machine, P: Providers> Node<M, P> {
         Ok(cluster)
     }
 
-    /// The greeting for `peer`, if this node knows both ends.
-    pub(super) fn greeting(&self, peer: u64) -> Option<Greeting> {
-        let mut from = self.seat(self.options.id)?;
+    /// The hello for `peer`, if this node knows both ends.
+    pub(super) fn hello(&self, peer: u64) -> Option<Hello> {
+        let mut from = self.member(self.options.id)?;
         if let Some(address) = self.options.address(from.id) {
             from.address.clone_from(address);
         }
-        Some(Greeting { cluster: self.identity.get().cluster?, from, to: self.seat(peer)? })
+        Some(Hello { cluster: self.identity.get().cluster?, from, to: self.member(peer)? })
     }
 
     /// A removed node stops, so it must learn of its removal only after a majority has.
@@ -69,8 +68,8 @@ impl<M: Machine, P: Providers> Node<M, P> {
         core.state.members.removed.contains(&id) && core.is_settled(id)
     }
 
-    pub(super) fn seat(&self, id: u64) -> Option<Seat> {
+    pub(super) fn member(&self, id: u64) -> Option<MemberRecord> {
         let current = self.core.borrow().state.members.current.get(&id).cloned();
-        current.or_else(|| self.greeted.borrow().get(&id).cloned())
+        current.or_else(|| self.announced.borrow().get(&id).cloned())
     }
 }

@@ -61,11 +61,11 @@ impl<M: Machine, P: Providers> Node<M, P> {
         let (earlier, promises) = (self.notices.error(), self.core.borrow().promises());
         self.stop(Error::Closed);
         self.tasks.close().await;
-        let (log, standing) = (self.core.borrow().log(), self.core.borrow().standing());
+        let (log, recovery) = (self.core.borrow().log(), self.core.borrow().recovery_state());
         let is_stalled = self.core.borrow().is_disk_stalled();
         let mut marked = Ok(());
         if earlier.is_none() && !is_stalled {
-            marked = self.directory.store_standing(&log, standing).await;
+            marked = self.directory.store_recovery(&log, recovery).await;
             marked = marked.and(self.directory.write_mark(promises).await);
         }
         let closed = log.close().await.map_err(|error| Error::storage(self.options.dir.join(LOG), error));

@@ -9,25 +9,18 @@ use super::Node;
 use crate::consensus::Core;
 use crate::consensus::checks::Digest;
 use crate::error::Error;
-use crate::intake::BATCH_BYTES;
 use crate::machine::Machine;
 use crate::net::protocol::Record;
 
-/// The wait of a group for further callers.
-#[derive(Default)]
-struct Gathering {
-    /// The time since which the group could have left.
-    since: Option<Duration>,
-    /// The number of its callers, and the time at which the last one was seen.
-    calls: usize,
-    grown_at: Duration,
-}
-
 impl<M: Machine, P: Providers> Node<M, P> {
     pub(super) async fn drive(self: Rc<Self>) -> Result<(), Error> {
-        let (time, mut gathering, mut leader) = (self.world.time(), Gathering::default(), None);
+        let time = self.world.time();
+        let mut leader = None;
         loop {
-            let wake_at = self.gather(&mut gathering);
+            let wake_at = self
+                .core
+                .borrow_mut()
+                .gather_calls(|| time.now(), |core| self.deliveries.are_overloaded(core));
             let has_more = self.turn()?;
             let current = self.core.borrow().leader();
             if std::mem::replace(&mut leader, current) != current {
@@ -48,40 +41,6 @@ impl<M: Machine, P: Providers> Node<M, P> {
         let (time, now) = (self.world.time(), self.world.time().now());
         core.set_clock(time.wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default(), now);
         now
-    }
-
-    /// Passes the waiting commands to the core, or returns the time until which they wait for more.
-    ///
-    /// Callers that have just got their replies often come back at once, and one large group is cheaper than two small
-    /// ones. So a group waits for the commit of the one before, and then for its callers, until none has come for a
-    /// moment. It waits at most for the time of a sync, so a slow network adds nothing.
-    fn gather(&self, gathering: &mut Gathering) -> Option<Duration> {
-        let (mut core, waiting) = (self.core.borrow_mut(), self.intake.waiting());
-        if waiting.calls == 0 || !core.can_send_calls() || self.deliveries.are_overloaded(&core) {
-            *gathering = Gathering::default();
-            return None;
-        }
-        let now = self.world.time().now();
-        if std::mem::replace(&mut gathering.calls, waiting.calls) != waiting.calls || core.has_sent_calls() {
-            gathering.grown_at = now;
-        }
-        let limit = *gathering.since.get_or_insert(now) + self.sync_time.get();
-        let until = if waiting.bytes >= BATCH_BYTES || core.has_inbox() {
-            now
-        } else if core.has_sent_calls() {
-            gathering.calls = 0;
-            limit
-        } else if waiting.calls < self.intake.expected() {
-            limit.min(gathering.grown_at + QUIET_TIME)
-        } else {
-            now
-        };
-        if now < until {
-            return Some(until);
-        }
-        *gathering = Gathering::default();
-        core.seal_calls();
-        None
     }
 
     /// Starts all work that the core has. Returns whether it has more.
@@ -153,10 +112,10 @@ impl<M: Machine, P: Providers> Node<M, P> {
     async fn flush(self: Rc<Self>, flush: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
         let began = self.world.time().now();
         flush.await?;
-        // One stall must not make later groups wait long.
-        let old = self.sync_time.get();
-        self.sync_time.set((old * 3 + (self.world.time().now() - began).min(old * 4 + QUIET_TIME)) / 4);
-        self.update(Core::handle_flushed);
+        self.update(|core| {
+            core.handle_sync_time(self.world.time().now() - began);
+            core.handle_flushed();
+        });
         Ok(())
     }
 
@@ -179,7 +138,6 @@ impl<M: Machine, P: Providers> Node<M, P> {
     }
 }
 
-const QUIET_TIME: Duration = Duration::from_micros(100);
 /// Maximum number of commands and entries per turn.
 const STEPS_MAX: u32 = 1 << 14;
 const DIGEST_COST_PER_TURN: u64 = 100_000;

@@ -15,7 +15,7 @@ use super::Node;
 use crate::error::Error;
 use crate::machine::Machine;
 use crate::net::channel::{Channel, MALFORMED, invalid};
-use crate::net::protocol::{Greeting, Lane, Record, Request, Response};
+use crate::net::protocol::{Hello, LinkKind, Record, Request, Response};
 use crate::net::queue::Queue;
 
 /// Dropping it ends its tasks.
@@ -23,9 +23,9 @@ pub(super) struct Link(Rc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    /// By lane.
+    /// By kind.
     queues: [Queue; 2],
-    /// The address at which the peer has last accepted a call, and that of the control lane while it is connected.
+    /// The address at which the peer has last accepted a call, and that of the control kind while it is connected.
     last_address: RefCell<Option<String>>,
     connected_address: RefCell<Option<String>>,
     closed: CancelToken,
@@ -39,17 +39,19 @@ impl Drop for Link {
 
 impl<M: Machine, P: Providers> Node<M, P> {
     pub(super) fn send(self: &Rc<Self>, peer: u64, record: Record) {
-        let (lane, record) = match record {
+        let (kind, record) = match record {
             Record::Message(message) => match message.get_msg_type() {
                 MessageType::MsgSnapshot => {
                     return self.spawn("replica transfer", |node| node.send_snapshot(message));
                 }
-                MessageType::MsgAppend | MessageType::MsgPropose => (Lane::Entries, Record::Message(message)),
-                _ => (Lane::Control, Record::Message(message)),
+                MessageType::MsgAppend | MessageType::MsgPropose => {
+                    (LinkKind::Entries, Record::Message(message))
+                }
+                _ => (LinkKind::Control, Record::Message(message)),
             },
-            status @ Record::Status(_) => (Lane::Control, status),
+            status @ Record::Status(_) => (LinkKind::Control, status),
         };
-        if !self.link(peer).is_some_and(|link| link.queues[lane as usize].push(|frame| record.write(frame))) {
+        if !self.link(peer).is_some_and(|link| link.queues[kind as usize].push(|frame| record.write(frame))) {
             self.update(|core| core.handle_unreachable(peer));
         }
     }
@@ -67,8 +69,8 @@ impl<M: Machine, P: Providers> Node<M, P> {
     /// address is only a hint.
     pub(super) fn addresses(&self, id: u64) -> Vec<String> {
         let last = self.links.borrow().get(&id).and_then(|link| link.0.last_address.borrow().clone());
-        let announced = self.greeted.borrow().get(&id).map(|seat| seat.address.clone());
-        let stored = self.core.borrow().state.members.current.get(&id).map(|seat| seat.address.clone());
+        let announced = self.announced.borrow().get(&id).map(|member| member.address.clone());
+        let stored = self.core.borrow().state.members.current.get(&id).map(|member| member.address.clone());
         let mut addresses = Vec::new();
         for address in [last, self.options.address(id).cloned(), stored, announced].into_iter().flatten() {
             if !addresses.contains(&address) {
@@ -80,29 +82,29 @@ impl<M: Machine, P: Providers> Node<M, P> {
 
     /// The address that the member `id` has for itself, if that is known to work.
     pub(super) fn working_address(&self, id: u64) -> Option<String> {
-        let greeted = self.greeted.borrow();
+        let announced = self.announced.borrow();
         if id == self.options.id {
-            // A peer's greeting names the address that it has called.
+            // A peer's hello names the address that it has called.
             let is_alone = self.links.borrow().is_empty();
             let is_reached =
-                |own: &&String| is_alone || greeted.get(&id).is_some_and(|seat| seat.address == **own);
+                |own: &&String| is_alone || announced.get(&id).is_some_and(|member| member.address == **own);
             return self.options.address(id).filter(is_reached).cloned();
         }
         let connected = self.links.borrow().get(&id)?.0.connected_address.borrow().clone();
-        connected.filter(|address| greeted.get(&id).is_some_and(|seat| seat.address == *address))
+        connected.filter(|address| announced.get(&id).is_some_and(|member| member.address == *address))
     }
 
     /// Connects to `peer` for the purpose of `request`, and returns its address too. The inner error allows a retry.
     pub(super) async fn call_peer(
         &self,
         peer: u64,
-        request: impl Fn(Greeting) -> Request,
+        request: impl Fn(Hello) -> Request,
     ) -> Result<io::Result<(Channel<P>, String)>, Error> {
         let mut errors = Vec::new();
         for address in self.addresses(peer) {
-            let Some(mut greeting) = self.greeting(peer) else { break };
-            greeting.to.address.clone_from(&address);
-            let error = match self.call(&address, &request(greeting)).await {
+            let Some(mut hello) = self.hello(peer) else { break };
+            hello.to.address.clone_from(&address);
+            let error = match self.call(&address, &request(hello)).await {
                 Ok((channel, Response::Accepted)) => return Ok(Ok((channel, address))),
                 Ok((_, Response::Removed)) => return Err(Error::Removed { id: self.options.id }),
                 Ok((_, Response::Refused(reason))) => invalid(reason),
@@ -123,31 +125,29 @@ impl<M: Machine, P: Providers> Node<M, P> {
             return Some(Rc::clone(link));
         }
         // The node remembers both ends, because its membership is empty during a restore, and lacks it after its removal.
-        let ends = [self.seat(self.options.id)?, self.seat(peer)?];
+        let ends = [self.member(self.options.id)?, self.member(peer)?];
         if peer == self.options.id || self.was_removed(peer) {
             return None;
         }
-        for seat in ends {
-            self.greeted.borrow_mut().entry(seat.id).or_insert(seat);
+        for member in ends {
+            self.announced.borrow_mut().entry(member.id).or_insert(member);
         }
         let link = Rc::new(Shared::default());
         self.links.borrow_mut().insert(peer, Link(Rc::clone(&link)));
-        for lane in [Lane::Control, Lane::Entries] {
+        for kind in [LinkKind::Control, LinkKind::Entries] {
             let own = Rc::clone(&link);
             self.spawn("replica link", async move |node| {
-                own.closed.run(node.keep_link(peer, lane, &own)).await.unwrap_or(Ok(()))
+                own.closed.run(node.keep_link(peer, kind, &own)).await.unwrap_or(Ok(()))
             });
         }
         Some(link)
     }
 
-    async fn keep_link(&self, peer: u64, lane: Lane, link: &Shared) -> Result<(), Error> {
-        let (time, queue) = (self.world.time(), &link.queues[lane as usize]);
+    async fn keep_link(&self, peer: u64, kind: LinkKind, link: &Shared) -> Result<(), Error> {
+        let (time, queue) = (self.world.time(), &link.queues[kind as usize]);
         let mut ended_at = time.now();
         loop {
-            if let Ok((channel, address)) =
-                self.call_peer(peer, |greeting| Request::Link(greeting, lane)).await?
-            {
+            if let Ok((channel, address)) = self.call_peer(peer, |hello| Request::Link(hello, kind)).await? {
                 let Channel { mut sender, mut reader } = channel;
                 link.last_address.replace(Some(address.clone()));
                 link.connected_address.replace(Some(address));

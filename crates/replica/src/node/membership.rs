@@ -9,7 +9,8 @@ use super::Node;
 use crate::consensus::Core;
 use crate::error::{CallError, Error};
 use crate::machine::Machine;
-use crate::members::Seat;
+use crate::mechanisms::peers::Health;
+use crate::members::MemberRecord;
 use crate::net::channel::{Channel, PING_INTERVAL, SILENCE_MAX};
 use crate::net::protocol::{Request, Response};
 use crate::options::check_address;
@@ -52,13 +53,13 @@ impl<M: Machine, P: Providers> Node<M, P> {
     /// Proposes the address that a member has announced, if this leader reaches it there.
     pub(super) fn store_addresses(&self) {
         let core = self.core.borrow();
-        let moved = core.state.members.current.values().filter(|_| core.serves()).find_map(|seat| {
-            let address = self.working_address(seat.id).filter(|address| *address != seat.address)?;
-            Some(Seat { address, ..seat.clone() })
+        let moved = core.state.members.current.values().filter(|_| core.serves()).find_map(|member| {
+            let address = self.working_address(member.id).filter(|address| *address != member.address)?;
+            Some(MemberRecord { address, ..member.clone() })
         });
         drop(core);
-        if let Some(seat) = moved {
-            let _repeated_at_the_next_tick = self.update(|core| core.propose_seat(&seat));
+        if let Some(member) = moved {
+            let _repeated_at_the_next_tick = self.update(|core| core.propose_member(&member));
         }
     }
 
@@ -104,11 +105,12 @@ impl<M: Machine, P: Providers> Node<M, P> {
     }
 
     async fn add_member(&self, id: u64, address: &str) -> Result<(), CallError> {
-        let is_there = |seat: &Option<Seat>| seat.as_ref().is_some_and(|seat| seat.address == address);
+        let is_there =
+            |member: &Option<MemberRecord>| member.as_ref().is_some_and(|member| member.address == address);
         let old = self.core.borrow().check_member(id, address)?;
-        if old.as_ref().is_some_and(|seat| seat.is_voter)
+        if old.as_ref().is_some_and(|member| member.is_voter)
             && is_there(&old)
-            && self.core.borrow().is_silent(id)
+            && self.core.borrow().health(id) <= Health::Stuck
         {
             return Err(CallError::Invalid(format!(
                 "node {id} is a member, but does not answer: start it, or replace it"

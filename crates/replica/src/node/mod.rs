@@ -1,9 +1,9 @@
 //! The tasks of a node. They share the core, and each of them wakes the driver after it has changed the core.
 
 mod admission;
+mod bootstrap;
 mod calls;
 mod driver;
-mod founding;
 mod links;
 mod membership;
 pub(crate) mod notices;
@@ -18,7 +18,6 @@ use std::io;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use samestep_local_sync::{CancelToken, Gate, Mutex};
@@ -34,7 +33,7 @@ use crate::disk::{Directory, Identity};
 use crate::error::Error;
 use crate::intake::Intake;
 use crate::machine::Machine;
-use crate::members::Seat;
+use crate::members::MemberRecord;
 use crate::net::channel::Channel;
 use crate::net::protocol::{Request, Response};
 use crate::options::Options;
@@ -51,13 +50,11 @@ pub(crate) struct Node<M: Machine, P: Providers> {
     joining: Mutex<()>,
     receiving: Mutex<()>,
     backing_up: Mutex<()>,
-    /// The nodes as their greetings have named them. A node that lags lacks some of them in its membership.
-    greeted: RefCell<BTreeMap<u64, Seat>>,
+    /// The nodes as their hellos have named them. A node that lags lacks some of them in its membership.
+    announced: RefCell<BTreeMap<u64, MemberRecord>>,
     links: RefCell<BTreeMap<u64, Link>>,
     connections: Connections,
     deliveries: Deliveries,
-    /// The recent time of a flush.
-    sync_time: Cell<Duration>,
     /// The last warning about each subject.
     warned: RefCell<BTreeMap<String, String>>,
     pub(crate) stopped: CancelToken,
@@ -98,11 +95,10 @@ impl<M: Machine, P: Providers> Node<M, P> {
             joining: Mutex::new(()),
             receiving: Mutex::new(()),
             backing_up: Mutex::new(()),
-            greeted: RefCell::default(),
+            announced: RefCell::default(),
             links: RefCell::default(),
             connections: Connections::new(),
             deliveries: Deliveries::new(),
-            sync_time: Cell::default(),
             warned: RefCell::default(),
             stopped: CancelToken::new(),
             tasks: Gate::new(),
@@ -110,7 +106,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
             options,
             directory,
         });
-        node.begin_founding().await?;
+        node.begin_bootstrap().await?;
         node.spawn("replica", Self::drive);
         node.spawn("replica ticks", Self::tick);
         node.spawn("replica mark", Self::keep_mark);

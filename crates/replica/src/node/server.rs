@@ -16,7 +16,7 @@ use super::membership::response;
 use crate::error::Error;
 use crate::machine::Machine;
 use crate::net::channel::{Channel, MALFORMED, SILENCE_MAX, Stream, invalid};
-use crate::net::protocol::{Lane, Record, Request, Response};
+use crate::net::protocol::{LinkKind, Record, Request, Response};
 
 /// The connections that the node has accepted.
 pub(super) struct Connections {
@@ -24,8 +24,8 @@ pub(super) struct Connections {
     handshakes: RefCell<BTreeMap<u64, CancelToken>>,
     handshakes_max: usize,
     accepted: Cell<u64>,
-    /// The newest one of each peer and lane.
-    links: RefCell<BTreeMap<(u64, Lane), CancelToken>>,
+    /// The newest one of each peer and kind.
+    links: RefCell<BTreeMap<(u64, LinkKind), CancelToken>>,
     watchers: Semaphore,
     watchers_max: usize,
 }
@@ -118,19 +118,19 @@ impl<M: Machine, P: Providers> Node<M, P> {
             Ok(_) if secret >= options.secrets.len() => {
                 Response::Refused("this secret allows only watches".into())
             }
-            Ok(Request::Identify) => Response::Identity(self.introduction()),
-            Ok(Request::Link(greeting, lane)) => match self.admit(&greeting).await? {
+            Ok(Request::Identify) => Response::Identity(self.info()),
+            Ok(Request::Link(hello, kind)) => match self.admit(&hello).await? {
                 Response::Accepted => {
                     end_handshake();
                     // No message of an earlier start of the peer may follow those of this one.
                     let old =
-                        self.connections.links.borrow_mut().insert((greeting.from.id, lane), closed.clone());
+                        self.connections.links.borrow_mut().insert((hello.from.id, kind), closed.clone());
                     old.inspect(CancelToken::cancel);
-                    return self.receive_records(channel, greeting.from.id).await;
+                    return self.receive_records(channel, hello.from.id).await;
                 }
                 refusal => refusal,
             },
-            Ok(Request::Snapshot(greeting)) => match self.admit(&greeting).await? {
+            Ok(Request::Snapshot(hello)) => match self.admit(&hello).await? {
                 Response::Accepted => {
                     end_handshake();
                     return self.receive_snapshot(channel).await;
@@ -164,8 +164,8 @@ impl<M: Machine, P: Providers> Node<M, P> {
             while let Some(record) = Record::take(&mut frame)? {
                 match record {
                     Record::Status(status) => {
-                        for seat in &status.seats {
-                            self.greeted.borrow_mut().entry(seat.id).or_insert_with(|| seat.clone());
+                        for member in &status.members {
+                            self.announced.borrow_mut().entry(member.id).or_insert_with(|| member.clone());
                         }
                         self.update(|core| core.handle_status(peer, status));
                     }

@@ -5,9 +5,11 @@ use std::rc::Rc;
 use samestep_provider_traits::Providers;
 
 use super::Node;
-use crate::consensus::doubt::{Promises, Standing};
+use crate::consensus::recovery::Promises;
 use crate::error::Error;
 use crate::machine::Machine;
+use crate::mechanisms::peers::Health;
+use crate::mechanisms::recovery::RecoveryState;
 use crate::options::ELECTION_TICKS;
 
 impl<M: Machine, P: Providers> Node<M, P> {
@@ -34,18 +36,18 @@ impl<M: Machine, P: Providers> Node<M, P> {
         self.notices.publish(self.core.borrow().metrics(), None);
     }
 
-    /// Stores the node's standing at once. Renews the mark after a burst of entries, and every few seconds during one.
+    /// Stores the node's recovery at once. Renews the mark after a burst of entries, and every few seconds during one.
     pub(super) async fn keep_mark(self: Rc<Self>) -> Result<(), Error> {
-        let (log, mut stored) = (self.core.borrow().log(), self.core.borrow().standing());
+        let (log, mut stored) = (self.core.borrow().log(), self.core.borrow().recovery_state());
         let (mut marked, mut last, mut ticks) = (self.core.borrow().promises(), Promises::default(), 0);
         loop {
             self.sleep_a_tick().await;
             let compared = self.core.borrow_mut().compare_digests();
-            let (standing, promises) = (self.core.borrow().standing(), self.core.borrow().promises());
+            let (recovery, promises) = (self.core.borrow().recovery_state(), self.core.borrow().promises());
             if let Err(error) = &compared {
                 // The node must not answer while its disk takes the verdict.
                 self.core.borrow_mut().stop();
-                self.directory.store_standing(&log, standing).await?;
+                self.directory.store_recovery(&log, recovery).await?;
                 return Err(error.clone());
             } else if let Ok(Some(peer)) = compared {
                 let does = format!(
@@ -53,8 +55,8 @@ impl<M: Machine, P: Providers> Node<M, P> {
                 );
                 self.warn("two nodes have different states", "states", &does);
             }
-            if std::mem::replace(&mut stored, standing) != standing {
-                self.directory.store_standing(&log, standing).await?;
+            if std::mem::replace(&mut stored, recovery) != recovery {
+                self.directory.store_recovery(&log, recovery).await?;
             }
             ticks += 1;
             let is_quiet = std::mem::replace(&mut last, promises) == promises;
@@ -66,7 +68,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
         }
     }
 
-    /// Warns once for each stall, each doubt, and each stuck member.
+    /// Warns once for each stall, each recovery, and each stuck member.
     fn report_health(&self) {
         let core = self.core.borrow();
         let report = |cause: &str, does: Option<&str>| match does {
@@ -75,10 +77,13 @@ impl<M: Machine, P: Providers> Node<M, P> {
         };
         let stalled = "waits for its disk, and serves no call meanwhile: check the device";
         report("a node's disk has stalled", core.is_disk_stalled().then_some(stalled));
-        let doubts = "may have lost entries, because its directory is a copy or its log is damaged: it continues once \
+        let recovers = "may have lost entries, because its directory is a copy or its log is damaged: it continues once \
                       the other voters have answered";
-        report("a node may have lost entries", (core.standing() == Standing::InDoubt).then_some(doubts));
-        let stuck = core.stuck_members().next();
+        report(
+            "a node may have lost entries",
+            (core.recovery_state() == RecoveryState::Recovering).then_some(recovers),
+        );
+        let stuck = core.state.members.current.keys().find(|id| core.health(**id) == Health::Stuck);
         let stuck = stuck
             .map(|id| format!("has long waited for node {id} to take its entries: check that node's disk"));
         report("a member does not advance", stuck.as_deref());

@@ -67,7 +67,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
         channel.allow_pauses(PAUSE_MAX);
         let Channel { mut sender, mut reader } = channel;
         let members =
-            self.core.borrow().state.members.current.values().map(|seat| seat.address.clone()).collect();
+            self.core.borrow().state.members.current.values().map(|member| member.address.clone()).collect();
         let deliveries = async {
             sender.send_value(&Response::Watching { after, members }).await?;
             self.deliver(&mut sender, &watcher).await

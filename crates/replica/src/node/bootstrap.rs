@@ -10,16 +10,16 @@ use super::Node;
 use crate::consensus::state::State;
 use crate::error::{CallError, Error};
 use crate::machine::Machine;
-use crate::members::{Members, Seat};
+use crate::members::{MemberRecord, Members};
 use crate::net::channel::{MALFORMED, invalid};
-use crate::net::protocol::{Introduction, Request, Response};
+use crate::net::protocol::{NodeInfo, Request, Response};
 
 impl<M: Machine, P: Providers> Node<M, P> {
     /// Reads the state to restore. A sole founder then begins its cluster, and any other one waits for its peers in a task.
-    pub(super) async fn begin_founding(self: &Rc<Self>) -> Result<(), Error> {
+    pub(super) async fn begin_bootstrap(self: &Rc<Self>) -> Result<(), Error> {
         let (own, source) = (self.identity.get(), self.options.restore_from.as_ref());
         let (index, restored) =
-            (self.core.borrow().snapshot_index(), self.core.borrow().state.ledger.restored_index);
+            (self.core.borrow().snapshot_index(), self.core.borrow().state.metadata.restored_index);
         if let Some(source) = source.filter(|_| index > 0 && restored.is_none()) {
             return Err(Error::Options(format!(
                 "cannot restore from {}, because the directory {} has a cluster already: use an empty directory",
@@ -44,8 +44,8 @@ impl<M: Machine, P: Providers> Node<M, P> {
         Ok(())
     }
 
-    pub(super) fn introduction(&self) -> Introduction {
-        Introduction {
+    pub(super) fn info(&self) -> NodeInfo {
+        NodeInfo {
             identity: self.identity.get(),
             founders: self.options.founders.clone(),
             version: M::VERSION,
@@ -58,7 +58,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
         &self,
         id: u64,
         address: &str,
-        old: Option<&Seat>,
+        old: Option<&MemberRecord>,
     ) -> Result<u128, CallError> {
         // The node may have just been started.
         let deadline = self.world.time().now() + Duration::from_secs(2);
@@ -70,7 +70,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
             }
             self.sleep_a_tick().await;
         };
-        let needed = self.core.borrow().state.ledger.version;
+        let needed = self.core.borrow().state.metadata.version;
         let problem = match (identified, old) {
             (Ok(node), _) if node.version < needed => {
                 format!("its machine has version {}, but the cluster needs {needed}", node.version)
@@ -84,7 +84,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
             (Err(error), _) => error.to_string(),
         };
         Err(CallError::Invalid(match old {
-            Some(Seat { address: from, .. }) => format!(
+            Some(MemberRecord { address: from, .. }) => format!(
                 "cannot move member {id} from {from} to {address}: {problem}; start it there with its directory, or \
                  remove it first, and use a new id"
             ),
@@ -100,11 +100,8 @@ impl<M: Machine, P: Providers> Node<M, P> {
     async fn found(self: Rc<Self>, state: State<M>) -> Result<(), Error> {
         let (own, mut founders) = (self.identity.get(), Vec::new());
         for (id, address) in &self.options.founders {
-            let founder = if *id == own.id {
-                Some(self.introduction())
-            } else {
-                self.await_founder(*id, address).await
-            };
+            let founder =
+                if *id == own.id { Some(self.info()) } else { self.await_founder(*id, address).await };
             let Some(founder) = founder else { return Ok(()) };
             founders.push((address.clone(), founder));
         }
@@ -133,11 +130,11 @@ impl<M: Machine, P: Providers> Node<M, P> {
             return Ok(());
         }
         let version = all().map(|founder| founder.version).min().unwrap_or(0);
-        let seats = founders
+        let members = founders
             .iter()
             .map(|(address, node)| (node.identity.id, address.clone(), node.identity.directory));
-        let image = state.into_first_image(Members::founders(seats), version);
-        let restored = image.ledger.restored_index.zip(self.options.restore_from.as_ref());
+        let image = state.into_first_image(Members::founders(members), version);
+        let restored = image.metadata.restored_index.zip(self.options.restore_from.as_ref());
         let (header, _) = self.directory.save(image).await?;
         self.update(|core| core.handle_founded(&header));
         if let Some((index, source)) = restored {
@@ -149,7 +146,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
     }
 
     /// Returns `None` if another founder has begun the cluster meanwhile.
-    async fn await_founder(&self, id: u64, address: &str) -> Option<Introduction> {
+    async fn await_founder(&self, id: u64, address: &str) -> Option<NodeInfo> {
         let reported_at = self.world.time().now() + PATIENCE;
         loop {
             let own = self.identity.get();
@@ -163,7 +160,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
                 Ok(founder) if founder.identity.cluster.is_some() => {
                     invalid("it belongs to a cluster already")
                 }
-                Ok(Introduction { founders, .. }) => {
+                Ok(NodeInfo { founders, .. }) => {
                     invalid(format!("it has the founders {founders:?}: give each founder the same list"))
                 }
                 Err(error)
@@ -179,7 +176,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
         }
     }
 
-    async fn identify(&self, id: u64, address: &str) -> io::Result<Introduction> {
+    async fn identify(&self, id: u64, address: &str) -> io::Result<NodeInfo> {
         match self.call(address, &Request::Identify).await?.1 {
             Response::Identity(node) if node.identity.id == id => Ok(node),
             Response::Identity(node) => {
