@@ -7,6 +7,7 @@ mod layout;
 mod length;
 mod licences;
 mod pins;
+mod printing;
 mod readmes;
 mod reasons;
 mod root_docs;
@@ -61,6 +62,7 @@ const RULES: &[Rule] = &[
     length::check,
     licences::check,
     pins::check,
+    printing::check,
     readmes::check,
     root_docs::check,
     unsafety::check,

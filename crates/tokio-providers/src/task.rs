@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::future::{Future, poll_fn};
+use std::io::Write;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -100,7 +101,7 @@ struct PanicReporter<'a> {
 impl Drop for PanicReporter<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("task {:?} has panicked", self.task);
+            let _may_be_closed = writeln!(std::io::stderr(), "task {:?} has panicked", self.task);
         }
     }
 }

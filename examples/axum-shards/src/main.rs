@@ -11,8 +11,10 @@ mod tls;
 
 #[cfg(target_os = "linux")]
 fn main() {
+    use std::io::Write;
+
     if let Err(error) = shards::run(&clap::Parser::parse()) {
-        eprintln!("error: {error}");
+        let _may_be_closed = writeln!(std::io::stderr(), "error: {error}");
         std::process::exit(1);
     }
 }

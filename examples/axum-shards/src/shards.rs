@@ -1,7 +1,7 @@
 //! Starts the shards. Each has its own listener on the same port, and the kernel distributes the connections.
 
 use std::error::Error;
-use std::io;
+use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -71,7 +71,7 @@ async fn run_shard(
     let listener =
         listener.map_err(|error| io::Error::other(format!("cannot listen on {address}: {error}")))?;
     *address = listener.local_addr()?;
-    println!("shard {} listens on {scheme}://{address}", shard.number());
+    let _may_be_closed = writeln!(io::stdout(), "shard {} listens on {scheme}://{address}", shard.number());
     drop(address);
 
     let (stop, stopped) = watch::channel(());

@@ -1,5 +1,6 @@
 //! Runs one store on each shard of uring-rt, and distributes the clients among the shards.
 
+use std::io::Write;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
@@ -55,7 +56,7 @@ async fn run_shard(shard: Shard, options: Options) -> Result<(), Error> {
         let listener = part.world.network().bind(options.listen).await;
         let listener = listener.map_err(|error| format!("cannot listen on {}: {error}", options.listen))?;
         let clients_max = clients::clients_max(|_| 32 * (1 + shard.count()))?;
-        println!("listening on {}", listener.local_addr()?);
+        let _may_be_closed = writeln!(std::io::stdout(), "listening on {}", listener.local_addr()?);
         drop(part.world.task().spawn("accept", accept(listener, clients_max, Rc::clone(&part), parts)));
     }
     let other_shard_ends = shard.ended_shard().map(|_| Ok(()));

@@ -1,7 +1,7 @@
 //! Requests for files and their responses. Generic over the storage traits, without a runtime.
 
 use std::ffi::OsString;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -48,7 +48,8 @@ pub(crate) async fn respond<S: StorageProvider, B>(
             ErrorKind::PermissionDenied => refuse(StatusCode::FORBIDDEN),
             // Temporary errors, such as a lack of descriptors.
             _ => {
-                eprintln!("{}: {error}", request.uri().path().escape_debug());
+                let _may_be_closed =
+                    writeln!(io::stderr(), "{}: {error}", request.uri().path().escape_debug());
                 let mut response = refuse(StatusCode::SERVICE_UNAVAILABLE);
                 response.headers_mut().insert(RETRY_AFTER, 1.into());
                 response

@@ -1,7 +1,7 @@
 //! The work of one shard: accept, serve, and stop on request.
 
 use std::error::Error;
-use std::io;
+use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
@@ -46,7 +46,8 @@ pub(crate) fn serve_on_all(options: Options) -> Result<(), Box<dyn Error>> {
     };
     let (sockets, address) = sockets::listen(options.listen, count)
         .map_err(|error| format!("cannot listen on {}: {error}", options.listen))?;
-    println!("serving {} at https://{address} on {count} shards", options.root.display());
+    let _may_be_closed =
+        writeln!(io::stdout(), "serving {} at https://{address} on {count} shards", options.root.display());
     // Each shard takes one socket and closes it.
     let sockets = Arc::new(Mutex::new(sockets));
     // Without io_uring, as in many containers, all shards use threads.
@@ -57,7 +58,7 @@ pub(crate) fn serve_on_all(options: Options) -> Result<(), Box<dyn Error>> {
         serve(shard, socket, options.root.clone(), Arc::clone(&config))
     })?;
     ended.into_iter().collect::<io::Result<()>>()?;
-    println!("all connections have ended");
+    let _may_be_closed = writeln!(io::stdout(), "all connections have ended");
     Ok(())
 }
 
@@ -89,7 +90,10 @@ async fn serve(shard: Shard, socket: OwnedFd, root: PathBuf, config: Arc<ServerC
     // From here on the kernel refuses new connections, while the current ones end.
     listener.close().await?;
     if world.time().timeout(SHUTDOWN_TIMEOUT, connections.close()).await.is_err() {
-        eprintln!("stopped after {SHUTDOWN_TIMEOUT:?} before some clients had received their responses");
+        let _may_be_closed = writeln!(
+            io::stderr(),
+            "stopped after {SHUTDOWN_TIMEOUT:?} before some clients had received their responses"
+        );
     }
     Ok(())
 }
@@ -102,7 +106,8 @@ async fn accept_all(listener: &UringListener, connections: &Connections, stop: &
             // Usually a lack of descriptors. The client stays in the backlog, and is served when closing idle
             // connections has freed a descriptor.
             Err(error) => {
-                eprintln!("cannot accept a connection: {error}; closing idle ones");
+                let _may_be_closed =
+                    writeln!(io::stderr(), "cannot accept a connection: {error}; closing idle ones");
                 connections.close_idle().await;
             }
         }

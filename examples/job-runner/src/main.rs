@@ -10,10 +10,12 @@ mod runner;
 
 #[cfg(target_os = "linux")]
 fn main() -> std::process::ExitCode {
+    use std::io::Write;
+
     match runner::run(clap::Parser::parse()) {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("job-runner: {error}");
+            let _may_be_closed = writeln!(std::io::stderr(), "job-runner: {error}");
             std::process::ExitCode::FAILURE
         }
     }
@@ -21,5 +23,7 @@ fn main() -> std::process::ExitCode {
 
 #[cfg(not(target_os = "linux"))]
 fn main() {
-    eprintln!("job-runner needs Linux");
+    use std::io::Write;
+
+    let _may_be_closed = writeln!(std::io::stderr(), "job-runner needs Linux");
 }

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::error::Error;
 use std::ffi::OsString;
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::ffi::OsStringExt;
 use std::process::ExitCode;
 use std::rc::Rc;
@@ -82,7 +82,7 @@ async fn run_all(world: &UringProviders, options: Options) -> io::Result<Rc<Coun
             let count = if printed.is_ok() { &counts.succeeded } else { &counts.failed };
             count.set(count.get() + 1);
             if let Err(error) = printed {
-                eprintln!("{name}: {error}");
+                let _may_be_closed = writeln!(io::stderr(), "{name}: {error}");
             }
             drop((permit, pass));
         }));
@@ -102,11 +102,19 @@ fn watch_signals(world: &UringProviders, counts: Rc<Counts>, stop: Stop) -> io::
         loop {
             match signals.recv().await {
                 Signal::USER1 => {
-                    eprintln!("{} jobs succeeded, {} failed", counts.succeeded.get(), counts.failed.get());
+                    let _may_be_closed = writeln!(
+                        io::stderr(),
+                        "{} jobs succeeded, {} failed",
+                        counts.succeeded.get(),
+                        counts.failed.get()
+                    );
                 }
                 _ if stop.starting.is_cancelled() => stop.running.cancel(),
                 _ => {
-                    eprintln!("no more jobs start; send the signal again to kill the running ones");
+                    let _may_be_closed = writeln!(
+                        io::stderr(),
+                        "no more jobs start; send the signal again to kill the running ones"
+                    );
                     stop.starting.cancel();
                 }
             }

@@ -1,5 +1,6 @@
 //! A replicated key-value server for Redis clients. The README explains its use.
 
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ struct Arguments {
     /// New client addresses of members that have moved, as ID=HOST:PORT between commas
     #[arg(long, value_delimiter = ',', value_parser = member)]
     addresses: Vec<(u64, String)>,
-    /// File with the secret that all nodes share, of at least 16 bytes
+    /// File with the secret that all nodes share, such as the output of `openssl rand -hex 32`
     #[arg(long)]
     secret_file: PathBuf,
     /// File with the former secret, which the node also accepts during a rotation
@@ -46,7 +47,8 @@ struct Arguments {
 fn main() {
     let Err(error) = run(&Arguments::parse()) else { return };
     let causes = std::iter::successors(Some(&*error as &dyn std::error::Error), |error| error.source());
-    eprintln!("error: {}", causes.map(ToString::to_string).collect::<Vec<_>>().join(": "));
+    let _may_be_closed =
+        writeln!(io::stderr(), "error: {}", causes.map(ToString::to_string).collect::<Vec<_>>().join(": "));
     std::process::exit(1);
 }
 
@@ -73,12 +75,14 @@ fn run(arguments: &Arguments) -> Result<(), Error> {
         let mut signals = world.process().signals(&[Signal::TERMINATE, Signal::INTERRUPT])?;
         let listener = world.network().bind_to(listen).await;
         let listener = listener.map_err(|error| format!("cannot listen on {listen}: {error}"))?;
-        println!("node {id} listens on {listen}, as process {}", std::process::id());
+        let _may_be_closed =
+            writeln!(io::stdout(), "node {id} listens on {listen}, as process {}", std::process::id());
         let log_leaders = async {
             let mut known = None;
             while let Ok(leader) = replica.leader_change(known).await {
                 let name = leader.map_or("no node".into(), |leader| format!("node {leader}"));
-                eprintln!("node {id}: {name} leads in term {}", replica.metrics().term);
+                let _may_be_closed =
+                    writeln!(io::stderr(), "node {id}: {name} leads in term {}", replica.metrics().term);
                 known = leader;
             }
         };

@@ -42,7 +42,7 @@ fn check_source(source: &Source) -> Vec<Violation> {
 }
 
 /// The whole file if it is `tests.rs` or below `tests/`, and otherwise all from the first inline `mod tests`.
-fn test_code(source: &Source) -> &[Token] {
+pub(super) fn test_code(source: &Source) -> &[Token] {
     let tokens = source.tokens();
     if source.path().with_extension("").iter().any(|part| part == "tests") {
         return tokens;

@@ -283,6 +283,13 @@ fn programs_in_readmes_build_as_users_build_them() {
 }
 
 #[test]
+fn printing_is_reported_only_in_libraries_and_servers() {
+    let text = "fn a() { eprintln!(\"a\"); }\n#[cfg(test)]\nmod tests { fn b() { println!(); } }\n";
+    let files = ["crates/wal/src/frame.rs", "crates/wal/src/cli/dump.rs", "crates/sim/src/report.rs"];
+    check(&files.map(|path| (path, text)), &["crates/wal/src/frame.rs:1: this macro panics"]);
+}
+
+#[test]
 fn stubs_are_reported() {
     // The words are cut, so that a plain search for them in the tree finds none.
     let whole = |text: &str| text.replace('~', "");

@@ -283,7 +283,7 @@ impl Runtime {
 impl Drop for Runtime {
     fn drop(&mut self) {
         if let Err(error) = self.core.shut_down(self.shutdown_timeout) {
-            eprintln!("samestep-uring-rt: {error}");
+            let _may_be_closed = writeln!(io::stderr(), "samestep-uring-rt: {error}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Stall detection: a thread notices that the event loop does not turn, and reports the stack.
 
 use std::fmt;
-use std::io;
+use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
@@ -45,7 +45,7 @@ impl StallDetection {
             longer_than: bound.max(Duration::from_millis(2)),
             reports_per_minute: 10,
             signal: default_signal(),
-            on_stall: Arc::new(|report| eprintln!("samestep-uring-rt: {report}")),
+            on_stall: Arc::new(|report| drop(writeln!(io::stderr(), "samestep-uring-rt: {report}"))),
         }
     }
 
