@@ -234,11 +234,12 @@ fn parse_header(input: &[u8], start: usize, marker: u8) -> Result<(usize, usize)
 }
 
 const REQUEST_BYTES_MAX: usize = 1 << 20;
-const WORDS_MAX: usize = 64;
+/// A client of replicated-kv renews up to 1,024 subscriptions in one request.
+const WORDS_MAX: usize = 1025;
 const DIGITS_MAX: usize = 9;
 const COPIED_BYTES_MAX: usize = 32 << 10;
 
-const TOO_LARGE: NoRequest = NoRequest::Refused("ERR a request may have at most 1 MiB and 64 words");
+const TOO_LARGE: NoRequest = NoRequest::Refused("ERR a request may have at most 1 MiB and 1025 words");
 const MALFORMED: NoRequest = NoRequest::Refused(
     "ERR a request must be a RESP array of bulk strings, or a line of words without quotes",
 );

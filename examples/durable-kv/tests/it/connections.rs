@@ -27,7 +27,7 @@ fn a_pipeline_is_answered_in_order_until_a_request_is_refused() {
         expected.extend(calls.map(|(_, reply)| reply.to_owned()));
     }
     requests.extend(request(&["SET", "large", &"x".repeat(8 << 20)]));
-    expected.push("-ERR a request may have at most 1 MiB and 64 words".to_owned());
+    expected.push("-ERR a request may have at most 1 MiB and 1025 words".to_owned());
     client.0.get_mut().write_all(&requests).unwrap();
     assert_eq!(std::iter::from_fn(|| client.reply().ok()).collect::<Vec<_>>(), expected);
 

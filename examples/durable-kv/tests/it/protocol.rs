@@ -40,7 +40,7 @@ fn each_wrong_byte_of_the_framing_is_refused() {
 #[test]
 fn a_request_beyond_a_limit_is_refused_before_it_has_arrived() {
     let endless_number = format!("*{}", "0".repeat(10));
-    for start in ["*65\r\n", "*1\r\n$1048576\r\n", "*1\r\n$99999999999999999999", &endless_number] {
+    for start in ["*1026\r\n", "*1\r\n$1048576\r\n", "*1\r\n$99999999999999999999", &endless_number] {
         let outcome = parse(&mut start.as_bytes());
         assert!(matches!(outcome, Err(NoRequest::Refused(error)) if error.contains("at most")), "{start}");
     }

@@ -63,6 +63,16 @@ fn a_subscriber_can_ping_and_change_its_subscriptions() {
     assert_eq!(subscriber.reply().unwrap(), "message a ");
 }
 
+/// A client renews all its subscriptions in one request after it has reconnected.
+#[test]
+fn one_request_can_name_all_subscriptions() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(lone_server(dir.path()));
+    let mut words = vec!["a"; 1025];
+    words[0] = "SUBSCRIBE";
+    assert_eq!(server.connect().call(&words).unwrap(), "subscribe a :1");
+}
+
 #[test]
 fn subscribers_that_do_not_read_share_a_large_value() {
     let dir = tempfile::tempdir().unwrap();
