@@ -1,6 +1,6 @@
 //! The errors of a node, of its calls, and of a watch.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 type Cause = Arc<dyn std::error::Error + Send + Sync>;
@@ -42,6 +42,23 @@ pub enum Error {
         /// The id of this node.
         id: u64,
     },
+    /// A copy of this directory has joined the cluster as the same member, for example after a move.
+    #[error(
+        "a later copy of this directory has replaced node {id}: leave this node stopped; only if that copy is lost or \
+         unwanted, stop it, delete the file `mark` in this directory, and start this node again"
+    )]
+    Superseded {
+        /// The id of this node.
+        id: u64,
+    },
+    /// This directory is a copy, and its original still responds to the cluster.
+    #[error(
+        "this directory is a copy of node {id}, whose original still runs: to move the member, stop the original first"
+    )]
+    Duplicate {
+        /// The id of this node.
+        id: u64,
+    },
     /// [`Replica::remove_member`](crate::Replica::remove_member) has removed this node.
     #[error(
         "node {id} was removed from its cluster: to add it again, give it a new id and an empty directory"
@@ -59,11 +76,13 @@ pub enum Error {
         source: Cause,
     },
     /// This node's state differs from the majority's, or no majority agrees on a state. A node that has
-    /// diverged from a majority cannot be reopened.
+    /// diverged from a majority cannot be reopened. If only the order of its bytes differed, it reopens once the
+    /// machine declares [`HAS_UNORDERED_BYTES`](crate::Machine::HAS_UNORDERED_BYTES).
     #[error(
-        "the state of node {id} differs from that of its peers at entry {index}: make `apply` deterministic, let \
-         `snapshot` return the whole state, and raise `Machine::VERSION` with each change of either; then replace \
-         this node, or restore the cluster if all nodes have stopped"
+        "the state of node {id} differs from that of its peers at entry {index}: if `snapshot` writes its bytes in no \
+         fixed order, add `{DECLARATION}` to the machine, and start the node again; otherwise make `apply` \
+         deterministic, let `snapshot` return the whole state, and raise `Machine::VERSION` with each change of either; \
+         then replace this node, or restore the cluster if all nodes have stopped"
     )]
     Diverged {
         /// The id of this node.
@@ -101,6 +120,26 @@ impl Error {
         source: impl Into<Box<dyn std::error::Error + Send + Sync>>,
     ) -> Self {
         Self::Storage { path: path.into(), source: source.into().into() }
+    }
+
+    pub(crate) fn machine(index: u64, source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
+        Self::Machine { index, source: source.into().into() }
+    }
+
+    /// The error of a machine that does not reproduce the order of its bytes.
+    pub(crate) fn unordered(index: u64) -> Self {
+        let problem = format!(
+            "a machine that has restored the snapshot writes the same bytes in another order: if `snapshot` writes a \
+             `HashMap`, add `{DECLARATION}` to the machine, and start the node again"
+        );
+        Self::machine(index, problem)
+    }
+
+    /// The error of a sole voter that has missed the growth of its cluster.
+    pub(crate) fn forked(dir: &Path) -> Self {
+        let problem = "it is a copy from the time when this node was the only voter, and has served without the later \
+                       voters: remove this member from their cluster, and add a node with a new id";
+        Self::storage(dir, problem)
     }
 
     /// The cause of a failed backup or restore, to which the advice for a node's own files does not apply.
@@ -184,3 +223,6 @@ pub enum WatchError {
     #[error("the node or the runtime has stopped")]
     Stopped,
 }
+
+/// The line with which a machine declares that its bytes have no fixed order.
+pub(crate) const DECLARATION: &str = "const HAS_UNORDERED_BYTES: bool = true;";

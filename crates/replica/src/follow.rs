@@ -29,7 +29,12 @@ pub struct Event {
 pub struct Follower {
     backlog: Arc<Mutex<Backlog>>,
     position: u64,
+    prefix: Prefix,
+    /// The prefixes whose followers were dropped since the last sweep.
+    dropped: Arc<Mutex<BTreeSet<Prefix>>>,
 }
+
+type Prefix = Arc<[u8]>;
 
 #[derive(Default)]
 struct Backlog {
@@ -38,14 +43,33 @@ struct Backlog {
     /// It follows the events.
     error: Option<WatchError>,
     waker: Option<Waker>,
+    is_dropped: bool,
 }
 
 /// The followers of one node.
 pub(crate) struct Feed {
-    by_prefix: BTreeMap<Vec<u8>, Vec<Arc<Mutex<Backlog>>>>,
-    prefix_lens: BTreeSet<usize>,
+    by_prefix: BTreeMap<Prefix, Subscribers>,
+    /// The number of prefixes of each length.
+    prefix_lens: BTreeMap<usize, usize>,
+    /// The prefixes whose followers may have events, or may have ended. A sweep visits no idle one.
+    active: BTreeSet<Prefix>,
+    dropped: Arc<Mutex<BTreeSet<Prefix>>>,
     /// The limit of one follower.
     bytes_max: u64,
+}
+
+struct Subscribers {
+    prefix: Prefix,
+    backlogs: Vec<Arc<Mutex<Backlog>>>,
+    /// Whether the prefix is known to be among the active ones.
+    is_active: bool,
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        lock(&self.backlog).is_dropped = true;
+        lock(&self.dropped).insert(Arc::clone(&self.prefix));
+    }
 }
 
 impl Follower {
@@ -89,7 +113,7 @@ impl fmt::Debug for Follower {
 
 impl Backlog {
     fn has_ended(&self) -> bool {
-        matches!(self.error, Some(WatchError::Lagged | WatchError::Stopped))
+        self.is_dropped || matches!(self.error, Some(WatchError::Lagged | WatchError::Stopped))
     }
 
     fn fail(&mut self, error: WatchError) {
@@ -114,7 +138,13 @@ impl Backlog {
 
 impl Feed {
     pub(crate) fn new(bytes_max: u64) -> Self {
-        Self { by_prefix: BTreeMap::new(), prefix_lens: BTreeSet::new(), bytes_max }
+        Self {
+            by_prefix: BTreeMap::new(),
+            prefix_lens: BTreeMap::new(),
+            active: BTreeSet::new(),
+            dropped: Arc::default(),
+            bytes_max,
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -124,49 +154,78 @@ impl Feed {
     /// Adds a follower of the events after `position`.
     pub(crate) fn follow(&mut self, prefix: &[u8], position: u64) -> Follower {
         let backlog = Arc::default();
-        self.by_prefix.entry(prefix.to_vec()).or_default().push(Arc::clone(&backlog));
-        self.prefix_lens.insert(prefix.len());
-        Follower { backlog, position }
+        let subscribers = self.by_prefix.entry(prefix.into()).or_insert_with_key(|prefix| {
+            *self.prefix_lens.entry(prefix.len()).or_default() += 1;
+            Subscribers { prefix: Arc::clone(prefix), backlogs: Vec::new(), is_active: false }
+        });
+        subscribers.backlogs.push(Arc::clone(&backlog));
+        Follower {
+            backlog,
+            position,
+            prefix: Arc::clone(&subscribers.prefix),
+            dropped: Arc::clone(&self.dropped),
+        }
     }
 
-    pub(crate) fn publish(&self, position: u64, topic: &[u8], payload: &[u8]) {
+    pub(crate) fn publish(&mut self, position: u64, topic: &[u8], payload: &[u8]) {
         let mut shared = None;
-        let prefixes = self.prefix_lens.range(..=topic.len()).map(|len| &topic[..*len]);
-        for backlog in prefixes.filter_map(|prefix| self.by_prefix.get(prefix)).flatten() {
-            let mut backlog = lock(backlog);
-            if backlog.bytes > self.bytes_max {
-                backlog.evict();
+        for (len, _) in self.prefix_lens.range(..=topic.len()) {
+            let Some(subscribers) = self.by_prefix.get_mut(&topic[..*len]) else { continue };
+            if !std::mem::replace(&mut subscribers.is_active, true) {
+                self.active.insert(Arc::clone(&subscribers.prefix));
             }
-            if !backlog.has_ended() {
-                let new = || Arc::new(Event { position, topic: topic.to_vec(), payload: payload.to_vec() });
-                let event = Arc::clone(shared.get_or_insert_with(new));
-                backlog.bytes += size(&event);
-                backlog.events.push_back(event);
-                backlog.error = None;
-                backlog.wake();
+            for backlog in &subscribers.backlogs {
+                let mut backlog = lock(backlog);
+                if backlog.bytes > self.bytes_max {
+                    backlog.evict();
+                }
+                if !backlog.has_ended() {
+                    let new =
+                        || Arc::new(Event { position, topic: topic.to_vec(), payload: payload.to_vec() });
+                    let event = Arc::clone(shared.get_or_insert_with(new));
+                    backlog.bytes += size(&event);
+                    backlog.events.push_back(event);
+                    backlog.error = None;
+                    backlog.wake();
+                }
             }
         }
     }
 
-    pub(crate) fn fail(&self, error: &WatchError) {
-        self.by_prefix.values().flatten().for_each(|backlog| lock(backlog).fail(error.clone()));
+    pub(crate) fn fail(&mut self, error: &WatchError) {
+        for subscribers in self.by_prefix.values() {
+            subscribers.backlogs.iter().for_each(|backlog| lock(backlog).fail(error.clone()));
+            self.active.insert(Arc::clone(&subscribers.prefix));
+        }
     }
 
     /// Forgets the followers that have ended, and evicts the slowest ones if all together exceed their limit.
     pub(crate) fn sweep(&mut self) {
-        let (mut total, mut largest) = (0, 0);
-        self.by_prefix.retain(|_, backlogs| {
-            backlogs.retain(|backlog| Arc::strong_count(backlog) > 1 && !lock(backlog).has_ended());
+        let dropped = std::mem::take(&mut *lock(&self.dropped));
+        self.active.extend(dropped);
+        let mut total = 0;
+        let mut largest = 0;
+        self.active.retain(|prefix| {
+            let Some(Subscribers { backlogs, is_active, .. }) = self.by_prefix.get_mut(prefix) else {
+                return false;
+            };
+            backlogs.retain(|backlog| !lock(backlog).has_ended());
             // The followers of one prefix share their events.
             let shared = backlogs.iter().map(|backlog| lock(backlog).bytes).max().unwrap_or(0);
             let references: usize = backlogs.iter().map(|backlog| lock(backlog).events.len()).sum();
             total += shared + (references * size_of::<Arc<Event>>()) as u64;
             largest = largest.max(shared);
-            !backlogs.is_empty()
+            *is_active = shared > 0;
+            if backlogs.is_empty() {
+                self.by_prefix.remove(prefix);
+                let count = self.prefix_lens.remove(&prefix.len()).expect("each length must be counted") - 1;
+                self.prefix_lens.extend((count > 0).then_some((prefix.len(), count)));
+            }
+            shared > 0
         });
-        self.prefix_lens = self.by_prefix.keys().map(Vec::len).collect();
         if total > 2 * self.bytes_max {
-            let all = self.by_prefix.values().flatten().map(|backlog| lock(backlog));
+            let all =
+                self.active.iter().flat_map(|prefix| &self.by_prefix[prefix].backlogs).map(|it| lock(it));
             all.filter(|backlog| backlog.bytes > largest / 2).for_each(|mut backlog| backlog.evict());
         }
     }
@@ -174,4 +233,27 @@ impl Feed {
 
 fn size(event: &Event) -> u64 {
     EVENT_BYTES_MIN.max((event.topic.len() + event.payload.len()) as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::Feed;
+
+    #[test]
+    fn a_sweep_visits_only_prefixes_with_events_or_dropped_followers() {
+        let mut feed = Feed::new(1 << 20);
+        let mut followers: Vec<_> = (0..100).map(|number| feed.follow(&[number], 0)).collect();
+        feed.publish(1, &[7, 7], b"event");
+        feed.sweep();
+        assert_eq!(feed.active.len(), 1);
+        assert!(followers[7].next().now_or_never().is_some());
+        followers.pop();
+        feed.sweep();
+        assert_eq!((feed.active.len(), feed.by_prefix.len()), (0, 99));
+        followers.clear();
+        feed.sweep();
+        assert!(feed.is_empty() && feed.prefix_lens.is_empty());
+    }
 }

@@ -19,6 +19,14 @@ pub trait Machine: Default + 'static {
     /// [`Error::Outdated`](crate::Error::Outdated).
     const VERSION: u32 = 0;
 
+    /// Whether equal states may produce their snapshot bytes in different orders, other than by reordering whole
+    /// parts. Default: `false`. Set it if `snapshot` writes several entries of a `HashMap` into one part.
+    ///
+    /// The nodes then compare only how often each byte value occurs, which misses most mistakes in the order of
+    /// `apply`. So prefer one part per entry, or a sorted map. A change of this constant needs no new
+    /// [`Self::VERSION`].
+    const HAS_UNORDERED_BYTES: bool = false;
+
     /// Applies a committed command. Each node applies the same commands in the same order, and reapplies them
     /// after a restart.
     ///
@@ -34,9 +42,10 @@ pub trait Machine: Default + 'static {
     /// reads the parts, so the iterator must own its data. Keep a large state in a copy-on-write map, such as
     /// `imbl::OrdMap`, clone the map, and encode each part only when the iterator reaches it.
     ///
-    /// Equal states must produce the same bytes, in any order. The nodes compare digests of these bytes, and
-    /// stop with [`Error::Diverged`](crate::Error::Diverged) if they differ. While the state is small, a node
-    /// also restores a snapshot and compares it, so that a mistake stops the first test with
+    /// Equal states must produce the same parts, in any order, unless the machine sets
+    /// [`Self::HAS_UNORDERED_BYTES`]. The nodes compare hashes of the parts, and stop with
+    /// [`Error::Diverged`](crate::Error::Diverged) if they differ. While the state is small, a node also restores
+    /// a snapshot and compares it, so that a mistake stops the first test with
     /// [`Error::Machine`](crate::Error::Machine).
     fn snapshot(&self) -> Box<dyn Iterator<Item = Vec<u8>>>;
 
@@ -51,18 +60,22 @@ pub trait Machine: Default + 'static {
 
     /// Returns the earliest time at which [`Self::expire`] has work to do, such as the expiry of a lease.
     /// Default: none. The result must depend only on the state. The node calls this method up to once per
-    /// millisecond, so keep the deadlines in a sorted collection.
+    /// change of the state, so keep the deadlines in a sorted collection.
     fn deadline(&self) -> Option<SystemTime> {
         None
     }
 
-    /// Performs some or all of the work that is due at [`Events::time`]. Each node calls this method at the
-    /// same position in the log, and repeats the call until [`Self::deadline`] is later than that time. Only
-    /// then does a command see that time. So a large backlog can be split into many short calls, up to a
-    /// million. This method must be deterministic, like [`Self::apply`].
+    /// Performs some or all of the work that is due at [`Events::time`], including a deadline that equals that time.
+    /// Each node calls this method at the same position in the log, and repeats the call until [`Self::deadline`] is
+    /// later than that time. Only then does a command see that time. So a large backlog can be split into many short
+    /// calls, up to a million, but commands and reads wait for all of them. This method must be deterministic, like
+    /// [`Self::apply`].
+    ///
+    /// If a thousand calls do not change a small state, the node skips the remaining ones, and warns. It also warns
+    /// after a million calls.
     ///
     /// While the cluster has a leader, the call follows the deadline within a tenth of the election timeout
-    /// plus the commit latency.
+    /// plus the commit latency. A linearizable read waits for the call.
     fn expire(&mut self, events: &mut Events) {
         let _ = events;
     }
@@ -101,9 +114,9 @@ impl Events {
         }
     }
 
-    /// The leader's wall-clock time when it accepted the command, in whole milliseconds. It is the same on
-    /// all nodes, and never decreases. If a new leader's clock is behind an earlier leader's, the time
-    /// continues from the earlier leader's time.
+    /// The cluster's time when the leader accepted the command, in whole milliseconds. It is the same on all
+    /// nodes, and never decreases. It advances with the leader's monotonic clock, and steps forward only to a time
+    /// that the wall clocks of a majority of the voters have reached.
     pub fn time(&self) -> SystemTime {
         UNIX_EPOCH + Duration::from_millis(self.time_ms)
     }

@@ -52,7 +52,7 @@ impl Members {
 
     /// Whether `holds` for a majority of the voters.
     pub(crate) fn has_majority(&self, holds: impl Fn(u64) -> bool) -> bool {
-        2 * self.voters().filter(|id| holds(*id)).count() > self.voters().count()
+        self.voters().filter(|id| holds(*id)).count() >= majority(self.voters().count())
     }
 
     pub(crate) fn to_conf_state(&self) -> ConfState {
@@ -67,6 +67,10 @@ impl Members {
         };
         self.current.values().map(member).collect()
     }
+}
+
+pub(crate) fn majority(voters: usize) -> usize {
+    voters / 2 + 1
 }
 
 /// The number of failures that a cluster of `voters` survives.

@@ -32,13 +32,14 @@ pub struct Options {
 
 impl Options {
     /// Creates the options for the node `id`, which must be at least 1. The node listens for peers and
-    /// watchers on `listen`, such as `0.0.0.0:7000`. All nodes of a cluster share `secret`, which must
-    /// contain at least 16 random bytes.
+    /// watchers on `listen`, such as `0.0.0.0:7000`. All nodes of a cluster share `secret`, which should
+    /// contain 256 random bits, such as the output of `openssl rand -hex 32`. A shorter one can be guessed from a
+    /// recorded handshake, so a node warns below 32 bytes, and fails below 16.
     ///
     /// ```
     /// # use samestep_replica::Options;
     /// let founders = [(1, "db-1:7000"), (2, "db-2:7000"), (3, "db-3:7000")];
-    /// let options = Options::new(2, "0.0.0.0:7000", "use 16 random bytes or more").founders(founders);
+    /// let options = Options::new(2, "0.0.0.0:7000", "use the output of openssl rand -hex 32").founders(founders);
     /// ```
     pub fn new(id: u64, listen: impl Into<String>, secret: impl AsRef<[u8]>) -> Self {
         Self {
@@ -73,8 +74,11 @@ impl Options {
     }
 
     /// Sets new addresses for members, which may include this node. Default: the addresses in
-    /// [`Self::founders`]. The node tries these addresses in addition to the stored ones. The leader stores
-    /// the address that a member reports for itself, once that address works.
+    /// [`Self::founders`]. The node dials a new address first. The leader stores the new address that a member
+    /// has for itself, once that address works.
+    ///
+    /// An address that its member has left is stale, and never replaces the stored one. So the option may stay. To
+    /// return to such an address, call [`Replica::add_member`](crate::Replica::add_member).
     #[must_use]
     pub fn addresses(mut self, addresses: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
         self.addresses = addresses.into_iter().map(|(id, address)| (id, address.into())).collect();
@@ -85,8 +89,12 @@ impl Options {
     /// path names a file that [`Replica::backup`](crate::Replica::backup) wrote, or the directory of a
     /// stopped node. Default: an empty state.
     ///
-    /// Set this option on at least one founder, and start all founders with empty directories. The new
-    /// cluster rejects the old cluster's nodes and tokens. Later starts ignore the option.
+    /// Set this option on at least one founder, and start all founders with empty directories. Founders with
+    /// different sources fail. The new cluster rejects the old cluster's nodes and tokens.
+    ///
+    /// The option may stay, even if the source is deleted. The cluster stores a fingerprint of its source, and a
+    /// node with another source fails with [`Error::Options`]. If a later backup of the cluster has replaced the
+    /// file, the node only warns.
     #[must_use]
     pub fn restore_from(mut self, path: impl Into<PathBuf>) -> Self {
         self.restore_from = Some(path.into());
@@ -102,7 +110,7 @@ impl Options {
         self
     }
 
-    /// Adds a secret of at least 16 random bytes, which authorizes a [`Watch`](crate::Watch) of any topic,
+    /// Adds a secret of 256 random bits, which authorizes a [`Watch`](crate::Watch) of any topic,
     /// and nothing else. Default: none, so watchers need the secret of the nodes.
     #[must_use]
     pub fn watch_secret(mut self, secret: impl AsRef<[u8]>) -> Self {
@@ -217,13 +225,23 @@ impl Options {
     }
 
     /// The address that the operator has given for the member `id`.
-    pub(crate) fn address(&self, id: u64) -> Option<&String> {
+    pub(crate) fn address(&self, id: u64) -> Option<&str> {
         let founder = self.founders.iter().find(|(founder, _)| *founder == id);
-        self.addresses.get(&id).or(founder.map(|(_, address)| address))
+        self.addresses.get(&id).or(founder.map(|(_, address)| address)).map(String::as_str)
     }
 
     pub(crate) fn tick(&self) -> Duration {
         self.election_timeout / u32::from(ELECTION_TICKS)
+    }
+
+    /// The number of ticks in `time`, but at least 1.
+    pub(crate) fn ticks_in(&self, time: Duration) -> u64 {
+        u64::try_from(time.as_nanos() / self.tick().as_nanos()).unwrap_or(u64::MAX).max(1)
+    }
+
+    /// Noise requires 256 bits of entropy in a shared key.
+    pub(crate) fn has_short_secret(&self) -> bool {
+        self.secrets[..1].iter().chain(&self.watch_secrets).any(|secret| secret.len() < 32)
     }
 
     /// The totals have no limit here, because the outbox would reject events at them. The leader evicts watches instead.

@@ -1,7 +1,8 @@
 //! A sequence of records, each after its length in four little-endian bytes. Frames and snapshot blocks contain one.
 
 use bytes::{Buf, Bytes};
-use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// Appends the record that `write` appends.
 pub(crate) fn push(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
@@ -29,6 +30,20 @@ pub(crate) fn take_shared(rest: &mut Bytes) -> Option<Bytes> {
 
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     postcard::to_vec(value).expect("a vector must accept all bytes")
+}
+
+/// Ignores the bytes after the value, which a later release may have appended.
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    postcard::take_from_bytes(bytes).ok().map(|(value, _)| value)
+}
+
+/// Deserializes a field that release 0.3.0 does not write. postcard has no lengths, so the field must be the last one of
+/// the outermost value.
+#[expect(clippy::unnecessary_wraps, reason = "serde demands this signature")]
+pub(crate) fn appended<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    input: D,
+) -> Result<T, D::Error> {
+    Ok(T::deserialize(input).unwrap_or_default())
 }
 
 pub(crate) const HEADER_BYTES: usize = 4;

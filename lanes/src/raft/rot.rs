@@ -97,6 +97,10 @@ fn pending_after_corruption(
     })?;
     let opened = Node::open(&world, 1, 1, EVENTS / 2);
     let Ok(mut node) = opened else { return Ok(None) };
+    // A sole voter that may have lost entries first waits 100 ticks for the calls of later voters.
+    if node.core.metrics().is_in_doubt {
+        (0..100).for_each(|_| node.core.handle_tick());
+    }
     settle(&world, &mut node, &mut BTreeMap::new())?;
     expect("it leads", &node.core.serves(), &true)?;
     Ok(Some(pending(&node)?))

@@ -167,7 +167,7 @@ impl<P: Providers> Shop<P> {
     }
 }
 
-const SECRET: &str = "the lanes' secret";
+const SECRET: &str = "the secret of the lanes, with 32 bytes";
 const TOPIC: &str = "orders";
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(10);

@@ -21,7 +21,7 @@ pub(crate) struct Resp {
 pub(crate) fn command(server: &Path, dir: &Path, base_port: u16, id: u16) -> Result<Command> {
     let address = |id| format!("127.0.0.1:{}", base_port + id);
     let secret = dir.join(format!("secret-{id}"));
-    std::fs::write(&secret, "the secret of a benchmark")?;
+    std::fs::write(&secret, "the secret of a benchmark, 32 bytes")?;
     let mut command = Command::new(server);
     command.arg(dir).args(["--id", &id.to_string(), "--listen", &address(id), "--secret-file"]).arg(secret);
     command.args(["--founders", &[1, 2, 3].map(address).join(",")]);

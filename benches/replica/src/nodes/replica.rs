@@ -185,5 +185,5 @@ async fn count<T>(
     Ok(())
 }
 
-const SECRET: &str = "the secret of a benchmark";
+const SECRET: &str = "the secret of a benchmark, 32 bytes";
 const TOPIC: &str = "count";

@@ -102,7 +102,7 @@ impl<M: Machine, P: Providers> Replica<M, P> {
 
     /// Performs a linearizable read: calls `read` with a state that includes every command that any node
     /// acknowledged before this call. Any node can serve reads. A read costs one round trip to a quorum, and
-    /// no sync.
+    /// no sync. If the machine's [deadline](Machine::deadline) has passed, the read waits for its expiry.
     #[doc = example!("let first = node.read(|jobs| jobs.0.first().cloned()).await?;")]
     /// # Errors
     ///
@@ -166,7 +166,8 @@ impl<M: Machine, P: Providers> Replica<M, P> {
     /// directory, no founders, and an id that the cluster has never used. If `id` is an existing member that
     /// now runs at `address`, the call updates its address. Any node accepts this call.
     ///
-    /// The new node receives a snapshot and the log, and then becomes a voter. The call returns after that
+    /// The new node receives a snapshot and the log, and becomes a voter once its state hash equals the leader's.
+    /// The call returns after that
     /// promotion, and a retry waits for it too. If the node fails while it catches up, the call waits until
     /// the node returns or you remove it.
     #[doc = example!(

@@ -15,6 +15,7 @@ use crate::consensus::watchers::{Cursor, WatchId};
 use crate::error::WatchError;
 use crate::intake::{Signal, lock};
 use crate::net::channel::Channel;
+use crate::net::dialer::{Dialer, is_resolving};
 use crate::net::protocol::{Request, Response};
 
 /// The state that a watch shares with its task.
@@ -50,6 +51,7 @@ pub(super) enum Want {
 
 pub(super) struct Subscriber<P: Providers> {
     world: P,
+    dialer: Dialer<P>,
     shared: Arc<Shared>,
     id: WatchId,
     /// The first one is tried next.
@@ -85,6 +87,7 @@ impl<P: Providers> Subscriber<P> {
         let (own, addresses) = (Arc::clone(&shared), addresses.into());
         let subscriber = Self {
             world: world.clone(),
+            dialer: Dialer::new(world.clone()),
             shared: Arc::clone(&shared),
             id,
             addresses,
@@ -160,13 +163,13 @@ impl<P: Providers> Subscriber<P> {
 
     async fn call_leader(&mut self, request: &Request) -> Result<(Channel<P>, Response), WatchError> {
         let time = self.world.time();
-        let end = time.now() + SEARCH_TIME;
+        let mut end = time.now() + SEARCH_TIME;
         loop {
             let Some(address) = self.addresses.front().cloned() else {
                 return Err(WatchError::NoLeader { cause: "no address, because no member is known".into() });
             };
             self.addresses.rotate_left(1);
-            let problem = match Channel::call(&self.world, &address, &self.secrets, request).await {
+            let problem = match Channel::call(&self.dialer, &address, &self.secrets, request).await {
                 Ok((_, Response::NotLeading { leader })) => {
                     if let Some(leader) = leader {
                         self.addresses.retain(|other| *other != leader);
@@ -181,7 +184,12 @@ impl<P: Providers> Subscriber<P> {
                     reason
                 }
                 Ok(answered) => return Ok(answered),
-                Err(error) => error.to_string(),
+                Err(error) => {
+                    if is_resolving(&error) {
+                        end = time.now() + SEARCH_TIME;
+                    }
+                    error.to_string()
+                }
             };
             if time.now() >= end {
                 return Err(WatchError::NoLeader { cause: format!("{address}: {problem}") });

@@ -111,15 +111,16 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
                 leader.watchers.notify(topic);
             }
         })?;
-        let Applying { entry, replies, is_change, .. } = applying;
-        if is_change {
-            self.check_round_trip()?;
+        let Applying { entry, replies, is_change, expiry, .. } = applying;
+        if let Some(warning) = expiry.warning {
+            self.warn(warning);
         }
+        self.check_applied(is_change)?;
         if let Some(change) = state::conf_change(&entry) {
             self.follow_membership(&change);
         }
         match state::note(&entry) {
-            Some(Note::Check) => self.begin_digest(),
+            Some(Note::Check) => self.begin_hash()?,
             Some(Note::Time(time_ms)) => self.clock.keep_up_with(time_ms),
             _ => {}
         }

@@ -191,9 +191,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         }
         self.feed.sweep();
         let unled = self.ticks - self.calls.led_at;
-        if unled > 0
-            && unled.is_multiple_of(u64::try_from(5000 / self.options.tick().as_millis()).unwrap_or(0).max(1))
-        {
+        if unled > 0 && unled.is_multiple_of(self.options.ticks_in(Duration::from_secs(5))) {
             let cause = format!("node {}: it has no contact with a leader", self.options.id);
             self.feed.fail(&WatchError::NoLeader { cause });
         }
@@ -204,7 +202,13 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     pub(super) fn has_waited_too_long(&self, since: u64) -> bool {
         let has_hope = self.takes_part()
             && (self.has_leader_contact() || self.state.members.has_majority(|id| self.has_contact(id)));
-        self.ticks >= since.max(self.calls.served_at) + if has_hope { 60 * TIMEOUT } else { 3 * TIMEOUT }
+        let timeouts = match (has_hope || self.will_recover(), self.recovery.is_recovering()) {
+            (true, _) => 60,
+            // The peers admit a copy only after two election timeouts.
+            (false, true) => 5,
+            (false, false) => 3,
+        };
+        self.ticks >= since.max(self.calls.served_at) + timeouts * TIMEOUT
     }
 
     /// Sends the batches from the offset `first` on.

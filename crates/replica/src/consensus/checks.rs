@@ -1,14 +1,13 @@
 //! Checks that a machine restores its own snapshot, and that all nodes have equal states.
 
-use std::collections::{BTreeMap, VecDeque};
-
 use samestep_provider_traits::StorageProvider;
-use serde::{Deserialize, Serialize};
 
-use super::Core;
+use super::{Core, Warning};
 use crate::error::Error;
 use crate::machine::Machine;
-use crate::members::tolerance;
+use crate::mechanisms::hashes::{
+    Comparison, Difference, Report, SMALL_COST_MAX, StateHash, Verdict, collect_small,
+};
 use crate::options::TIMEOUT;
 
 type Parts = Box<dyn Iterator<Item = Vec<u8>>>;
@@ -16,125 +15,93 @@ type Parts = Box<dyn Iterator<Item = Vec<u8>>>;
 pub(super) struct Checks {
     /// The number of entries that have called the machine since the node's start.
     changes: u64,
+    /// The last entry that the log had at the node's start.
+    replay_end: u64,
     /// Whether the machine may have changed since the last check.
     pub(super) is_due: bool,
     checked_at: u64,
-    /// The cost of the last digest, which is about its nanoseconds.
+    /// The cost of the last hash.
     cost: u64,
-    due_digest: Option<(u64, Parts)>,
-    is_digesting: bool,
-    /// The value of [`Report::by_part`] for the digest that is being computed.
-    by_part: Option<u64>,
-    pub(super) digests: VecDeque<Report>,
-    /// The tick since which this node knows that no majority has its state.
-    outvoted_at: Option<u64>,
-}
-
-/// The digests of the state after the entry `index`.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Report {
-    index: u64,
-    value: u64,
-    /// `None` if the state is large, or if the machine may spread a hash map over several parts.
-    by_part: Option<u64>,
-}
-
-/// Sums over the bytes of a snapshot. They do not depend on the order within a part, which may be that of a hash map.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Digest {
-    value: u64,
-    /// This one changes if a byte moves to another part, as when two keys swap their values.
-    by_part: u64,
-    pub(crate) cost: u64,
-}
-
-impl Digest {
-    pub(crate) fn add(&mut self, part: &[u8]) {
-        let sum = part.iter().fold(0_u64, |sum, byte| sum.wrapping_add(WEIGHTS[usize::from(*byte)]));
-        self.value = self.value.wrapping_add(sum);
-        self.by_part = self.by_part.wrapping_add(mix(sum));
-        self.cost += part.len() as u64 + PART_COST;
-    }
-}
-
-impl Report {
-    fn contradicts(&self, other: &Self) -> bool {
-        let parts_differ = self.by_part.zip(other.by_part).is_some_and(|(own, other)| own != other);
-        self.index == other.index && (self.value != other.value || parts_differ)
-    }
+    due_hash: Option<(u64, Parts)>,
+    is_hashing: bool,
+    /// Whether the machine has declared unordered bytes, or a round trip has shown them.
+    is_unordered: bool,
+    pub(super) comparison: Comparison,
+    /// A majority had the same bytes in another order after this entry.
+    pub(super) reordered_at: Option<u64>,
 }
 
 impl Checks {
-    pub(super) fn new(snapshot_bytes: u64) -> Self {
+    pub(super) fn new<M: Machine>(snapshot_bytes: u64, replay_end: u64, has_agreed: bool) -> Self {
         Self {
             changes: 0,
+            replay_end,
             is_due: false,
             checked_at: 0,
             cost: snapshot_bytes,
-            due_digest: None,
-            is_digesting: false,
-            by_part: None,
-            digests: VecDeque::new(),
-            outvoted_at: None,
+            due_hash: None,
+            is_hashing: false,
+            is_unordered: M::HAS_UNORDERED_BYTES,
+            comparison: Comparison::new(has_agreed),
+            reordered_at: None,
         }
     }
 }
 
 impl<M: Machine, S: StorageProvider> Core<M, S> {
-    /// Returns the index and the parts of a state. Pass their digest to [`Self::handle_digest`].
-    pub(crate) fn poll_digest(&mut self) -> Option<(u64, Parts)> {
-        self.checks.due_digest.take()
+    /// Returns the index and the parts of a state. Pass their hash to [`Self::handle_hash`].
+    pub(crate) fn poll_hash(&mut self) -> Option<(u64, Parts)> {
+        self.checks.due_hash.take()
     }
 
-    pub(crate) fn handle_digest(&mut self, index: u64, digest: Digest) {
+    pub(crate) fn handle_hash(&mut self, index: u64, hash: StateHash) {
         let checks = &mut self.checks;
-        checks.is_digesting = false;
-        checks.cost = digest.cost;
-        checks.digests.push_front(Report { index, value: digest.value, by_part: checks.by_part });
-        checks.digests.truncate(DIGESTS);
+        checks.is_hashing = false;
+        checks.cost = hash.cost();
+        checks.comparison.add(hash.to_report(index, !checks.is_unordered));
         self.is_status_due = true;
     }
 
-    /// Compares the digests. Returns a peer whose state differs, while too few have reported for a verdict.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Diverged`], an election timeout after the verdict. The peers need this node's digest for their own.
-    pub(crate) fn compare_digests(&mut self) -> Result<Option<u64>, Error> {
-        let (voters, mut undecided) = (self.state.members.voters().count(), None);
-        for own in self.checks.digests.clone() {
-            let (index, mut others) = (own.index, BTreeMap::<_, usize>::new());
-            for id in self.state.members.voters() {
-                // Another version may encode the same state differently.
-                let digests =
-                    self.status(id).filter(|peer| peer.version == M::VERSION).map(|peer| &peer.digests);
-                if let Some(other) = digests.into_iter().flatten().find(|other| own.contradicts(other)) {
-                    *others.entry((other.value, other.by_part)).or_default() += 1;
-                    undecided = Some(id);
-                }
-            }
-            if others.values().sum::<usize>() <= tolerance(voters) {
-                continue;
-            }
-            if self.ticks < *self.checks.outvoted_at.get_or_insert(self.ticks) + TIMEOUT {
-                return Ok(None);
-            }
-            if others.values().any(|count| 2 * count > voters) {
-                self.recovery.handle_divergence(index);
-            }
-            return Err(Error::Diverged { id: self.options.id, index });
+    /// Compares the hashes, and records a final verdict.
+    pub(crate) fn compare_states(&mut self) -> Verdict {
+        let voters = self.state.members.voters().count();
+        if voters == 0 {
+            return Verdict::Consistent;
         }
-        Ok(undecided)
+        let reports = |id| Some((id, self.remotes.get(&id)?.status.as_ref()?.hashes::<M>()?));
+        let others: Vec<_> = self.state.members.voters().filter_map(reports).collect();
+        let verdict = self.checks.comparison.judge(self.ticks, voters, &others, self.is_inherited());
+        match verdict {
+            Verdict::Diverged { index, difference: Difference::Order, is_final: true } => {
+                self.checks.reordered_at = Some(index);
+            }
+            Verdict::Diverged { index, is_final: true, .. } => self.recovery.handle_divergence(index),
+            _ => {}
+        }
+        verdict
     }
 
-    /// The first checks of a cluster follow each other closely. Later ones take about a fiftieth of the time at most.
+    /// Whether the peer `id` has this node's state, or cannot be compared. `None` until a comparison shows it.
+    pub(crate) fn agrees_with(&self, id: u64) -> Option<bool> {
+        self.status(id)?.hashes::<M>().map_or(Some(true), |hashes| self.checks.comparison.agrees_with(hashes))
+    }
+
+    /// The first checks of a cluster follow each other closely. Later ones take about a fiftieth of the time at most,
+    /// unless a learner waits for one.
     pub(super) fn is_check_due(&mut self) -> bool {
+        let has_missed = |id: u64| {
+            let status = self.status(id).filter(|_| self.has_contact(id));
+            let missed = |applied, hashes: &[Report]| self.checks.comparison.is_missed_by(applied, hashes);
+            status.is_some_and(|status| status.hashes::<M>().is_some_and(|it| missed(status.applied, it)))
+        };
+        let members = &self.state.members;
+        let haste = if members.learners().any(has_missed) { 10 } else { 1 };
         let by_cost = u128::from(self.checks.cost) * 50 / self.options.tick().as_nanos();
         let by_age = (1 << self.state.metadata.checks.min(16)).min(10 * TIMEOUT);
-        let is_due = self.checks.is_due
-            && !self.checks.is_digesting
-            && self.state.members.current.len() > 1
-            && u128::from(self.ticks - self.checks.checked_at) >= by_cost.max(by_age.into());
+        let is_due = !self.checks.is_hashing
+            && members.current.len() > 1
+            && u128::from(self.ticks - self.checks.checked_at) * haste >= by_cost.max(by_age.into())
+            && (self.checks.is_due || members.current.keys().copied().any(has_missed));
         if is_due {
             self.checks.is_due = false;
             self.checks.checked_at = self.ticks;
@@ -142,90 +109,81 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         is_due
     }
 
-    pub(super) fn begin_digest(&mut self) {
+    pub(super) fn begin_hash(&mut self) -> Result<(), Error> {
         self.checks.checked_at = self.ticks;
-        if !std::mem::replace(&mut self.checks.is_digesting, true) {
-            self.checks.due_digest = Some((self.state.applied(), self.state.machine.snapshot()));
-            let is_small = self.checks.cost <= BY_PART_COST_MAX;
-            self.checks.by_part = is_small.then(|| stable_digest_by_part(&self.state.machine)).flatten();
+        if !std::mem::replace(&mut self.checks.is_hashing, true) {
+            self.search_unordered_bytes()?;
+            self.checks.due_hash = Some((self.state.applied(), self.state.machine.snapshot()));
         }
+        Ok(())
     }
 
-    /// Restores a small snapshot, and compares it. Otherwise, a restart would change the state of one node silently.
     /// The first entries of a test already show a mistake, long before the log relies on a snapshot.
-    pub(super) fn check_round_trip(&mut self) -> Result<(), Error> {
+    pub(super) fn check_applied(&mut self, is_change: bool) -> Result<(), Error> {
+        if self.state.applied() == self.checks.replay_end {
+            self.search_unordered_bytes()?;
+        }
+        if !is_change {
+            return Ok(());
+        }
         self.checks.is_due = true;
         self.checks.changes += 1;
         let changes = self.checks.changes;
         let replaces = changes.is_multiple_of(self.options.restore_entries);
-        if self.checks.cost > ROUND_TRIP_COST_MAX || !(changes < 32 || changes.is_power_of_two() || replaces)
+        if (changes < 32 || changes.is_power_of_two() || replaces)
+            && let Some(copy) = self.check_round_trips(1)?.filter(|_| replaces)
         {
-            return Ok(());
-        }
-        let index = self.state.applied();
-        let fail = |source: Box<dyn std::error::Error + Send + Sync>| Error::Machine {
-            index,
-            source: source.into(),
-        };
-        let (mut copy, mut before, mut after) = (M::default(), Digest::default(), Digest::default());
-        for part in self.state.machine.snapshot() {
-            before.add(&part);
-            if before.cost > ROUND_TRIP_COST_MAX {
-                self.checks.cost = before.cost;
-                return Ok(());
-            }
-            copy.restore(&part).map_err(fail)?;
-        }
-        copy.snapshot().for_each(|part| after.add(&part));
-        if before.value != after.value {
-            return Err(fail(PROBLEM.into()));
-        }
-        if replaces {
             self.state.machine = copy;
         }
         Ok(())
     }
+
+    /// Whether release 0.3.0 has bootstrapped the cluster, or has written its state.
+    fn is_inherited(&self) -> bool {
+        !self.state.metadata.extension.has_exact_hashes
+    }
+
+    /// A small hash map often keeps its order by chance, so this makes several copies.
+    fn search_unordered_bytes(&mut self) -> Result<(), Error> {
+        if self.is_inherited() && !self.checks.is_unordered {
+            self.check_round_trips(COPIES)?;
+        }
+        Ok(())
+    }
+
+    /// Restores a small snapshot up to `copies` times, and compares it. Otherwise, a restart would change the state of
+    /// one node silently. Returns the last copy.
+    fn check_round_trips(&mut self, copies: u64) -> Result<Option<M>, Error> {
+        if self.checks.cost > SMALL_COST_MAX {
+            return Ok(None);
+        }
+        let parts = collect_small(self.state.machine.snapshot()).inspect_err(|cost| self.checks.cost = *cost);
+        let Ok(parts) = parts else { return Ok(None) };
+        let index = self.state.applied();
+        let before = StateHash::of(&parts);
+        let mut last = None;
+        for _ in 0..(SMALL_COST_MAX / before.cost().max(1)).clamp(1, copies) {
+            let copy = last.insert(M::default());
+            parts
+                .iter()
+                .try_for_each(|part| copy.restore(part))
+                .map_err(|error| Error::machine(index, error))?;
+            match before.difference(&StateHash::of(copy.snapshot())) {
+                None => {}
+                Some(Difference::Bytes) => return Err(Error::machine(index, PROBLEM)),
+                Some(Difference::Order) if self.checks.is_unordered => {}
+                // All nodes that are upgraded would stop at this entry together.
+                Some(Difference::Order) if self.is_inherited() && index > self.checks.replay_end => {
+                    self.checks.is_unordered = true;
+                    self.warn(Warning::UnorderedBytes);
+                }
+                Some(Difference::Order) => return Err(Error::unordered(index)),
+            }
+        }
+        Ok(last)
+    }
 }
 
-/// [`Digest::by_part`] of a small state, if many restored copies have it too. Each copy of a hash map has another order.
-fn stable_digest_by_part<M: Machine>(machine: &M) -> Option<u64> {
-    let (mut own, mut parts) = (Digest::default(), Vec::new());
-    for part in machine.snapshot() {
-        own.add(&part);
-        (own.cost <= BY_PART_COST_MAX).then(|| parts.push(part))?;
-    }
-    for _ in 0..COPIES {
-        let (mut copy, mut digest) = (M::default(), Digest::default());
-        parts.iter().try_for_each(|part| copy.restore(part)).ok()?;
-        copy.snapshot().for_each(|part| digest.add(&part));
-        (digest.by_part == own.by_part).then_some(())?;
-    }
-    Some(own.by_part)
-}
-
-/// The output function of SplitMix64.
-const fn mix(mut value: u64) -> u64 {
-    value = (value ^ value >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    value = (value ^ value >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-    value ^ value >> 31
-}
-
-/// The first outputs of SplitMix64 with the seed 0. They are part of the protocol.
-const WEIGHTS: [u64; 256] = {
-    let (mut weights, mut byte) = ([0; 256], 0);
-    while byte < 256 {
-        weights[byte] = mix((byte as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        byte += 1;
-    }
-    weights
-};
-/// The cost of a part beyond its bytes.
-const PART_COST: u64 = 100;
-const BY_PART_COST_MAX: u64 = 64 << 10;
-/// Two nodes must both mistake a random order for a fixed one, before a correct machine stops.
-const COPIES: usize = 16;
-const ROUND_TRIP_COST_MAX: u64 = 512 << 10;
-/// A node that lags by more checks than this is compared once it has caught up.
-const DIGESTS: usize = 4;
+const COPIES: u64 = 16;
 const PROBLEM: &str = "a default machine that has restored the snapshot makes a different one: fix `restore` or \
                        `snapshot`, or remove the entries that `Default` adds";

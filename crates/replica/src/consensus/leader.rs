@@ -1,4 +1,4 @@
-//! The state and the duties that only a leader has.
+//! The state and the duties that only a leader has. One of them is to put the cluster's time into the log.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -15,6 +15,7 @@ use super::state::{self, Note};
 use super::watchers::Watchers;
 use crate::error::CallError;
 use crate::machine::Machine;
+use crate::mechanisms::clock::Reading;
 use crate::options::TIMEOUT;
 
 pub(super) struct Leader {
@@ -40,29 +41,6 @@ pub(super) struct Leader {
 /// Becomes ready when this node has applied an entry. It is cancelled if the node has lost its leadership before.
 pub(crate) type Applied = oneshot::Receiver<()>;
 
-/// The time that a leader gives to commands.
-#[derive(Default)]
-#[expect(clippy::struct_field_names, reason = "each field names its unit")]
-pub(super) struct Clock {
-    wall_ms: u64,
-    uptime_ms: u64,
-    /// The cluster's time at the uptime 0. The time continues from it while the wall clock is behind.
-    start_ms: u64,
-}
-
-impl Clock {
-    pub(super) fn keep_up_with(&mut self, time_ms: u64) {
-        // A margin keeps the rounding of two clocks from adding up.
-        if time_ms > self.now() + 1 {
-            self.start_ms = time_ms - self.uptime_ms;
-        }
-    }
-
-    fn now(&self) -> u64 {
-        self.wall_ms.max(self.start_ms + self.uptime_ms)
-    }
-}
-
 impl Leader {
     pub(super) fn handle_applied(&mut self, index: u64) {
         let due = self.waiters.partition_point(|(awaited, _)| *awaited <= index);
@@ -86,12 +64,40 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
 
     /// Sets the time since 1970, and that of a monotonic clock.
     pub(crate) fn set_clock(&mut self, wall: Duration, uptime: Duration) {
-        let millis = |time: Duration| time.as_secs() * 1000 + u64::from(time.subsec_millis());
-        self.clock.wall_ms = millis(wall);
-        self.clock.uptime_ms = millis(uptime);
+        self.clock.set(wall, uptime);
     }
 
-    /// Passes the inbox to Raft at once, and returns a signal for its last entry.
+    /// Returns each member whose wall clock is wrong, and its lead in seconds.
+    pub(crate) fn poll_skewed_clocks(&mut self) -> Vec<(u64, i64)> {
+        let members = &self.state.members;
+        self.clock.poll_skewed(&members.voters().collect::<Vec<_>>(), members.current.keys().copied())
+    }
+
+    pub(super) fn handle_reading(&mut self, from: u64, reading: Option<Reading>, is_leader: bool) {
+        self.clock.handle_reading(from, reading, is_leader);
+        self.step_clock();
+    }
+
+    /// Lets a leader's time step forward to that of the log and of a majority.
+    pub(super) fn step_clock(&mut self) {
+        if self.leader.is_some() {
+            self.clock.keep_up_with(self.state.metadata.time_ms);
+            self.clock.lead(&self.state.members.voters().collect::<Vec<_>>());
+        }
+    }
+
+    /// Proposes the time if the machine's deadline has passed, and returns whether it has.
+    pub(super) fn propose_due_time(&mut self) -> bool {
+        let now = self.clock.now_ms();
+        let is_due = self.state.is_due(now);
+        if let Some(leader) = self.leader.as_mut().filter(|leader| is_due && now > leader.time_ms) {
+            leader.time_ms = now;
+            leader.inbox.push(state::note_entry(Note::Time(now)));
+        }
+        is_due
+    }
+
+    /// Passes the inbox to Raft immediately, and returns a signal for its last entry.
     pub(crate) fn submit_now(&mut self) -> Applied {
         self.submit();
         let (waiter, applied) = oneshot::channel();
@@ -112,18 +118,16 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         if self.is_check_due() {
             self.push(state::note_entry(Note::Check));
         }
-        self.clock.keep_up_with(self.state.metadata.time_ms);
         let versions = self.state.members.current.keys().map(|id| self.version_of(*id).unwrap_or(0));
-        let (version, now) = (versions.min().unwrap_or(0), self.clock.now());
+        let version = versions.min().unwrap_or(0);
         let Some(leader) = &mut self.leader else { return };
         if version > leader.version.max(self.state.metadata.version) && !self.raw.has_pending_conf() {
             leader.version = version;
             leader.inbox.push(state::note_entry(Note::Version(version)));
         }
         // A note that is on its way will expire the same deadline.
-        if leader.time_ms <= self.state.metadata.time_ms && self.state.is_due(now) {
-            leader.time_ms = now;
-            leader.inbox.push(state::note_entry(Note::Time(now)));
+        if leader.time_ms <= self.state.metadata.time_ms {
+            self.propose_due_time();
         }
     }
 
@@ -138,7 +142,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
 
     /// Passes the inbox to Raft as one proposal. During a handover, the inbox waits.
     pub(super) fn submit(&mut self) {
-        let now = self.clock.now();
+        let now = self.clock.now_ms();
         let is_ready = |leader: &&mut Leader| !leader.inbox.is_empty() && self.raw.transferee().is_none();
         let Some(leader) = self.leader.as_mut().filter(is_ready) else { return };
         let mut entries = std::mem::take(&mut leader.inbox);
@@ -194,7 +198,6 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         self.report(Fact::Leads { term });
         self.peers.handle_elected(self.ticks);
         self.checks.is_due = true;
-        self.clock.keep_up_with(self.state.metadata.time_ms);
         // Each command of this term follows these entries. An entry of an earlier leader may still set other limits.
         let start = Change::StartEpoch { term: Term::new(term), node: NodeId::new(self.options.id) };
         self.leader = Some(Leader {
@@ -213,6 +216,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             settled: 0,
             leaves_until: 0,
         });
+        self.step_clock();
         self.submit();
         // The appends may wait behind older data, on their own connection.
         self.raw.ping();

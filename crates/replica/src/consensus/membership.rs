@@ -5,6 +5,7 @@ use raft::eraftpb::{ConfChange, ConfChangeType, EntryType};
 use samestep_provider_traits::StorageProvider;
 
 use super::leader::Applied;
+use super::state::MemberChange;
 use super::{Core, state};
 use crate::error::{CallError, Error};
 use crate::machine::Machine;
@@ -25,31 +26,36 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     pub(crate) fn check_member(&self, id: u64, address: &str) -> Result<Option<MemberRecord>, CallError> {
         self.check_leads()?;
         let members = &self.state.members;
-        let problem =
-            match members.current.values().find(|member| member.id != id && member.address == address) {
-                Some(MemberRecord { id, address, .. }) => {
-                    format!("member {id} is at {address}: remove it first")
-                }
-                None if members.removed.contains(&id) => format!("member {id} was removed: use a new id"),
-                None if members.current.contains_key(&id) => return Ok(members.current.get(&id).cloned()),
-                None => return self.check_growth().map(|()| None),
-            };
+        // Two members may exchange their addresses.
+        if let Some(member) = members.current.get(&id) {
+            return Ok(Some(member.clone()));
+        }
+        let problem = match members.current.values().find(|member| member.address == address) {
+            Some(MemberRecord { id, address, .. }) => format!("member {id} is at {address}: remove it first"),
+            None if members.removed.contains(&id) => format!("member {id} was removed: use a new id"),
+            None => return self.check_growth().map(|()| None),
+        };
         Err(CallError::Invalid(problem))
     }
 
-    /// Adds a node without a vote, which it gets after it has caught up. Or changes the address of a member.
+    /// Adds a node without a vote, which it gets after it has caught up. Or changes the address of a member, and
+    /// retires the address that the member has `configured` for itself.
     pub(crate) fn put_member(
         &mut self,
         id: u64,
         address: &str,
         directory: u128,
+        configured: Option<String>,
     ) -> Result<Applied, CallError> {
         let old = self.check_member(id, address)?;
         if old.as_ref().is_some_and(|old| old.directory != directory) {
             return Err(CallError::Busy);
         }
         let is_voter = old.is_some_and(|old| old.is_voter);
-        self.propose_member(&MemberRecord { id, address: address.to_owned(), is_voter, directory })
+        self.propose_member(
+            &MemberRecord { id, address: address.to_owned(), is_voter, directory },
+            configured,
+        )
     }
 
     /// The leader does not remove itself: the others might never learn that the change is committed.
@@ -76,7 +82,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             } else {
                 CallError::Invalid(format!(
                     "without member {id}, the cluster would have no majority, because the voters {silent:?} do not \
-                     answer or have not caught up: start or remove them first"
+                     respond or have not caught up: start or remove them first"
                 ))
             });
         }
@@ -128,7 +134,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     }
 
     /// A learner gets its vote after a round of at most an election timeout. Each further round may take one more, because
-    /// a distant node always lags.
+    /// a distant node always lags. The learner must also have shown that it has the leader's state.
     pub(super) fn promote_learner(&mut self) {
         let (committed, now) = (self.raw.committed(), self.ticks);
         for id in self.state.members.learners().collect::<Vec<_>>() {
@@ -142,9 +148,9 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             }
             let has_kept_up = now - round.began_at <= round.number * TIMEOUT;
             *round = Round { number: round.number + 1, target: committed, began_at: now };
-            if has_kept_up {
+            if has_kept_up && self.agrees_with(id) == Some(true) {
                 let member = MemberRecord { is_voter: true, ..self.state.members.current[&id].clone() };
-                let _repeated_after_the_next_round = self.propose_member(&member);
+                let _repeated_after_the_next_round = self.propose_member(&member, None);
             }
         }
     }
@@ -197,7 +203,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
                 Some(founders) if (1..=tolerance(count)).contains(&founders) => founders_problem(id, count),
                 Some(_) => continue,
                 None => {
-                    format!("member {id} has not answered since this node started: start or remove it first")
+                    format!("member {id} has not responded since this node started: start or remove it first")
                 }
             };
             return Err(CallError::Invalid(problem));
@@ -205,9 +211,13 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         Ok(())
     }
 
-    pub(crate) fn propose_member(&mut self, member: &MemberRecord) -> Result<Applied, CallError> {
+    fn propose_member(
+        &mut self,
+        member: &MemberRecord,
+        retired: Option<String>,
+    ) -> Result<Applied, CallError> {
         let kind = if member.is_voter { ConfChangeType::AddNode } else { ConfChangeType::AddLearnerNode };
-        self.propose_membership(kind, member.id, encode(member))
+        self.propose_membership(kind, member.id, encode(&MemberChange { member: member.clone(), retired }))
     }
 
     fn propose_membership(

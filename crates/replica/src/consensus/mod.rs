@@ -3,7 +3,7 @@
 
 mod apply;
 mod calls;
-pub(crate) mod checks;
+mod checks;
 mod election;
 pub(crate) mod invariants;
 mod leader;
@@ -31,17 +31,20 @@ use self::apply::Committed;
 use self::calls::Calls;
 use self::checks::Checks;
 use self::invariants::{Fact, Invariants};
-use self::leader::{Clock, Leader};
+use self::leader::Leader;
 use self::persistence::{Persistence, raise_commit};
 use self::raw_node::RawNode;
 use self::reads::Reads;
+use self::recovery::LocalState;
 use self::snapshots::Snapshots;
 use self::state::State;
 use self::status::Remote;
 use crate::error::{CallError, Error, WatchError};
 use crate::follow::Feed;
 use crate::machine::Machine;
+use crate::mechanisms::clock::Clock;
 use crate::mechanisms::election::ElectionTimer;
+use crate::mechanisms::generations::Generations;
 use crate::mechanisms::peers::{Health, Peers};
 use crate::mechanisms::recovery::{Recovery, RecoveryState};
 use crate::metrics::Metrics;
@@ -60,6 +63,7 @@ pub struct Core<M: Machine, S: StorageProvider> {
     clock: Clock,
     timer: ElectionTimer,
     recovery: Recovery,
+    generations: Generations,
     peers: Peers,
     remotes: BTreeMap<u64, Remote>,
     is_status_due: bool,
@@ -74,7 +78,18 @@ pub struct Core<M: Machine, S: StorageProvider> {
     checks: Checks,
     /// Exists while this node leads.
     leader: Option<Leader>,
+    warnings: Vec<Warning>,
     is_stopped: bool,
+}
+
+/// A mistake of the machine that does not stop the node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Warning {
+    UnorderedBytes,
+    /// Many calls of `expire` have changed nothing.
+    StalledExpiry,
+    /// The calls of `expire` have reached their limit.
+    LongExpiry,
 }
 
 /// The content of a directory.
@@ -86,6 +101,7 @@ pub(crate) struct Recovered<M, S: StorageProvider> {
     /// An entry of the store that is known to be committed.
     pub(crate) commit: u64,
     pub(crate) recovery: RecoveryState,
+    pub(crate) local: LocalState,
 }
 
 impl<M: Machine, S: StorageProvider> Core<M, S> {
@@ -94,16 +110,18 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         recovered: Recovered<M, S>,
         random: SeededRandom,
     ) -> raft::Result<Self> {
-        let Recovered { mut store, state, snapshot_bytes, commit, recovery } = recovered;
+        let Recovered { mut store, state, snapshot_bytes, commit, recovery, local } = recovered;
         raise_commit(&mut store, state.applied(), commit)?;
         let raw = RawNode::new(options.id, state.applied(), store)?;
+        let generation = (recovery == RecoveryState::Healthy).then_some(local.generation);
         Ok(Self {
             options: options.clone(),
             invariants: None,
             incarnation: random.fork(&format!("start at {}", raw.last_index())).next_u64() | 1,
             ticks: 0,
-            clock: Clock::default(),
+            clock: Clock::new(options.id, 2 * options.election_timeout),
             recovery: Recovery::new(recovery),
+            generations: Generations::new(options.id, generation, local.generations),
             peers: Peers::new(options.id),
             remotes: BTreeMap::new(),
             is_status_due: true,
@@ -114,8 +132,9 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             calls: Calls::new(),
             reads: Reads::default(),
             snapshots: Snapshots::new(state.applied(), snapshot_bytes, random.random_range(0..16)),
-            checks: Checks::new(snapshot_bytes),
+            checks: Checks::new::<M>(snapshot_bytes, raw.last_index(), local.has_agreed),
             leader: None,
+            warnings: Vec::new(),
             is_stopped: false,
             timer: ElectionTimer::new(random, raw.term()),
             raw,
@@ -131,6 +150,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     /// Advances the time by a tenth of the election timeout.
     pub fn handle_tick(&mut self) {
         self.ticks += 1;
+        self.step_clock();
         self.watch_disk();
         self.advance_recovery();
         if self.is_leader() {
@@ -162,6 +182,7 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             Kind::MsgRequestPreVote | Kind::MsgRequestVote => self.handle_vote_request(message),
             // Raft repeats these messages. Until then, they take no memory.
             Kind::MsgAppend | Kind::MsgSnapshot if self.is_restoring() || self.committed.is_full() => {}
+            Kind::MsgReadIndex => self.handle_read_request(message),
             Kind::MsgTimeoutNow if !self.may_campaign() => {}
             _ => self.raw.step(message),
         }
@@ -253,6 +274,10 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         self.feed.fail(&WatchError::Stopped);
     }
 
+    pub(crate) fn poll_warnings(&mut self) -> Vec<Warning> {
+        std::mem::take(&mut self.warnings)
+    }
+
     pub(crate) fn leader(&self) -> Option<u64> {
         self.raw.leader().filter(|_| !self.is_stopped)
     }
@@ -274,7 +299,14 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
 
     /// A follower with a stalled disk ignores its peers, so that their entries take no memory.
     fn takes_part(&self) -> bool {
-        self.recovery.state() != RecoveryState::Recovering && (self.is_leader() || !self.is_disk_stalled())
+        !matches!(self.recovery.state(), RecoveryState::Recovering | RecoveryState::Forked)
+            && (self.is_leader() || !self.is_disk_stalled())
+    }
+
+    fn warn(&mut self, warning: Warning) {
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
     }
 
     fn report(&self, fact: Fact<'_>) {

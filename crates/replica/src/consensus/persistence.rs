@@ -65,10 +65,10 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     /// [`Error::Storage`] if the `Ready` contradicts the log.
     pub fn advance(&mut self) -> Result<bool, Error> {
         self.send_calls();
+        self.ask_read_index();
         if !self.is_flushing() {
             self.submit();
         }
-        self.ask_read_index();
         let Some(ready) = self.raw.ready() else { return Ok(false) };
         self.handle_ready(ready).map_err(|error| self.log_error(error))?;
         self.send_commit();

@@ -264,6 +264,29 @@ impl<T: Storage> RawNode<T> {
         }
     }
 
+    /// Lets no earlier response of the member `id` count towards a quorum: no acknowledgement, no confirmation of a read,
+    /// and no vote.
+    pub(super) fn discard_responses(&mut self, id: u64) {
+        match self.role() {
+            StateRole::Leader => {
+                self.forget_progress(id);
+                for read in self.0.raft.read_only.pending_read_index.values_mut() {
+                    read.acks.remove(&id);
+                }
+            }
+            StateRole::Candidate => self.step_down(),
+            StateRole::Follower | StateRole::PreCandidate => {}
+        }
+    }
+
+    /// Handles a peer's request for a read index. A follower of raft-rs would pass it on in the name of that peer, which
+    /// asks again anyway.
+    pub(super) fn step_read_request(&mut self, request: Message) {
+        if self.role() == StateRole::Leader {
+            self.step(request);
+        }
+    }
+
     /// Handles the response to an append of this leader. raft-rs would ignore the success of a probe without entries.
     pub(super) fn step_append_response(&mut self, response: Message) {
         if let Some(progress) = self.0.raft.mut_prs().get_mut(response.from)

@@ -26,6 +26,8 @@ pub(super) struct Snapshots {
     /// The first snapshot is early by this many 64ths, so that the nodes do not all write theirs at once.
     stagger: u64,
     is_saving: bool,
+    /// The file of the store's snapshot is missing or corrupt.
+    is_unreadable: bool,
     restore: Restore,
     /// They wait for the end of an entry.
     pub(super) backups: Vec<oneshot::Sender<Image>>,
@@ -64,12 +66,12 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         let (interval, snapshots) = (self.snapshot_interval(), &mut self.snapshots);
         let is_due =
             snapshots.log_bytes - snapshots.began_at_bytes >= interval - interval / 64 * snapshots.stagger;
-        if !(is_due || self.raw.store().wants_snapshot())
-            || snapshots.is_saving
-            || self.state.applied() <= snapshots.index
-        {
+        let is_wanted =
+            (is_due || self.raw.store().wants_snapshot()) && self.state.applied() > snapshots.index;
+        if !(is_wanted || snapshots.is_unreadable) || snapshots.is_saving {
             return None;
         }
+        snapshots.is_unreadable = false;
         snapshots.is_saving = true;
         snapshots.stagger = 0;
         snapshots.began_at_bytes = snapshots.log_bytes;
@@ -115,6 +117,13 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
                 if has_arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure },
             );
         }
+    }
+
+    /// Lets [`Self::poll_snapshot`] replace the file of the snapshot at `index`. Returns `false` if that is obsolete.
+    pub(crate) fn handle_unreadable_snapshot(&mut self, index: u64) -> bool {
+        let is_needed = index == self.snapshots.index && !self.snapshots.is_saving && !self.is_restoring();
+        self.snapshots.is_unreadable |= is_needed;
+        is_needed
     }
 
     /// Asks for the state after the current entry.

@@ -1,16 +1,31 @@
-//! The status that each node sends to each member, and the knowledge about a peer that follows from it.
+//! The credentials and the statuses that each node sends to each member, and the knowledge that follows from them.
 
 use samestep_provider_traits::{StorageProvider, assert_reachable};
 use serde::{Deserialize, Serialize};
 
 use super::Core;
-use super::checks::Report;
 use super::replication::CommitWait;
+use super::state::Origin;
 use crate::machine::Machine;
+use crate::mechanisms::clock::Reading;
+use crate::mechanisms::generations::{Admission, Generation, Process, Table};
+use crate::mechanisms::hashes::Report;
 use crate::mechanisms::peers::{Contact, Health};
 use crate::mechanisms::recovery::LogEnd;
 use crate::members::MemberRecord;
 use crate::metrics::Progress;
+
+/// The facts that a peer must know before any message of this node. Release 0.3.0 sends none.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Credentials {
+    pub(crate) process: Process,
+    generations: Table,
+    pub(crate) clock: Reading,
+    /// The sender's stored address, and its version.
+    pub(crate) address: Option<(String, u64)>,
+    /// `None` while the sender has no state.
+    pub(crate) origin: Option<Origin>,
+}
 
 /// A later release may append fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -23,19 +38,40 @@ pub(crate) struct Status {
     pub(super) last: LogEnd,
     /// A committed entry that the receiver has acknowledged to the sender, before its last restart.
     pub(super) acknowledged: u64,
-    pub(super) applied: u64,
+    pub(crate) applied: u64,
     /// The voters after the entry `applied`.
     pub(super) voters: Vec<u64>,
     pub(super) version: u32,
     /// The number of founders in the sender's options.
     pub(super) founders: usize,
-    pub(super) digests: Vec<Report>,
+    /// The hashes of release 0.3.0, which only nodes of that release compare.
+    digests: Vec<(u64, u64, Option<u64>)>,
     /// The voters, if the receiver is recovering. It needs their responses, and its directory may be too old to know them.
     pub(crate) members: Vec<MemberRecord>,
     pub(super) is_recovering: bool,
     pub(super) is_disk_stalled: bool,
     pub(super) is_syncing_vote: bool,
     pub(super) has_subscribers: bool,
+    #[serde(deserialize_with = "crate::records::appended")]
+    extension: Option<Extension>,
+}
+
+/// The fields that release 0.3.0 lacks.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Extension {
+    generation: Option<Generation>,
+    generations: Table,
+    /// The receiver's generation that the sender has stored.
+    stored: Generation,
+    clock: Reading,
+    hashes: Vec<Report>,
+}
+
+impl Status {
+    /// Returns `None` if the sender's hashes cannot be compared. Another version may encode the same state differently.
+    pub(super) fn hashes<M: Machine>(&self) -> Option<&[Report]> {
+        Some(&self.extension.as_ref().filter(|_| self.version == M::VERSION)?.hashes)
+    }
 }
 
 /// The messages that this node has exchanged with a peer.
@@ -60,7 +96,54 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         self.peers.ids().map(|id| (id, self.status_for(id))).collect()
     }
 
-    pub(crate) fn handle_status(&mut self, from: u64, status: Status) {
+    pub(crate) fn credentials(&self, address: Option<(String, u64)>) -> Credentials {
+        Credentials {
+            process: self.process(),
+            generations: self.generations.known().clone(),
+            clock: self.clock.reading(),
+            address,
+            origin: (self.state.applied() > 0).then(|| self.state.metadata.origin()),
+        }
+    }
+
+    /// Judges a caller of this cluster. Returns `None` if this node's own directory is outdated for the caller.
+    pub(crate) fn handle_hello(
+        &mut self,
+        from: &MemberRecord,
+        credentials: Option<&Credentials>,
+    ) -> Option<Admission> {
+        if from.is_voter && self.check_fork(&[from.id]) {
+            return None;
+        }
+        let process = credentials.map_or_default(|it| it.process);
+        let admission = self.judge_process(from.id, process);
+        if admission == Admission::Accepted {
+            if credentials.is_some_and(|it| !self.merge_generations(&it.generations)) {
+                return None;
+            }
+            self.generations.handle_hello(from.id, process, self.ticks);
+            self.handle_reading(from.id, credentials.map(|it| it.clock), false);
+        }
+        Some(admission)
+    }
+
+    /// Handles a status on a link whose hello had this `incarnation`. Returns `false` if the link must end.
+    pub(crate) fn handle_status(&mut self, from: u64, incarnation: u64, status: Status) -> bool {
+        let extension = status.extension.as_ref();
+        let process = extension.map_or_default(|it| Process { incarnation, generation: it.generation });
+        let is_admitted = self.generations.is_holder(from, incarnation)
+            && self.judge_process(from, process) == Admission::Accepted
+            && !self.check_fork(&status.voters)
+            && extension.is_none_or(|it| self.merge_generations(&it.generations));
+        if is_admitted {
+            self.generations.handle_status(from, process, self.ticks);
+            self.handle_reading(from, extension.map(|it| it.clock), self.leader() == Some(from));
+            self.record_status(from, status);
+        }
+        is_admitted
+    }
+
+    fn record_status(&mut self, from: u64, status: Status) {
         status.members.iter().for_each(|member| self.peers.add(member.id, self.ticks));
         let remote = self.remotes.entry(from).or_default();
         let is_restarted = remote.status.as_ref().is_some_and(|old| old.incarnation != status.incarnation);
@@ -74,7 +157,9 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         }
         let is_echo = status.echo == self.incarnation;
         self.peers.handle_status(from, self.ticks, is_echo, status.is_recovering || status.is_disk_stalled);
-        if is_echo {
+        // A peer of release 0.3.0 stores no generation.
+        let claim = self.generations.own().zip(status.extension.as_ref());
+        if is_echo && claim.is_none_or(|(own, extension)| extension.stored == own) {
             self.recovery.handle_response(from, status.last, !status.is_recovering);
         }
         let has_lost_entries = status.acknowledged > self.raw.last_index();
@@ -85,11 +170,14 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         self.advance_recovery();
     }
 
-    /// Handles a message that could not be sent to `peer`.
-    pub fn handle_unreachable(&mut self, peer: u64) {
+    /// Handles the loss of messages for `peer`. If `has_lost_entries`, they include appends and forwarded batches.
+    pub(crate) fn handle_unreachable(&mut self, peer: u64, has_lost_entries: bool) {
         self.raw.report_unreachable(peer);
         self.peers.handle_unreachable(peer, self.ticks);
-        self.handle_lost_batches(peer);
+        // Otherwise, the batches are still on their way, and copies would only fill their queue.
+        if has_lost_entries {
+            self.handle_lost_batches(peer);
+        }
     }
 
     /// Notes that `peer` has accepted a block of a snapshot.
@@ -162,12 +250,19 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
             voters: self.state.members.voters().collect(),
             version: M::VERSION,
             founders: self.options.founders.len(),
-            digests: self.checks.digests.iter().copied().collect(),
+            digests: Vec::new(),
             members: members.cloned().collect(),
             is_recovering: self.recovery.is_recovering(),
             is_disk_stalled: self.is_disk_stalled(),
             is_syncing_vote: self.is_syncing_vote(),
             has_subscribers: !self.feed.is_empty(),
+            extension: Some(Extension {
+                generation: self.generations.own(),
+                generations: self.generations.known().clone(),
+                stored: self.generations.stored().get(id),
+                clock: self.clock.reading(),
+                hashes: self.checks.comparison.reports(),
+            }),
         }
     }
 }

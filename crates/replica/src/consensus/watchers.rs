@@ -60,12 +60,11 @@ impl WatchId {
 
 impl Watchers {
     pub(super) fn new(options: &Options, now: u64) -> Self {
-        let expiry_ticks = options.watch_expiry.as_millis() / options.tick().as_millis();
         Self {
             connected: BTreeMap::new(),
             topics: BTreeMap::new(),
             absent_since: BTreeMap::new(),
-            expiry_ticks: u64::try_from(expiry_ticks).unwrap_or(u64::MAX).max(1),
+            expiry_ticks: options.ticks_in(options.watch_expiry),
             swept_at: now,
         }
     }

@@ -44,16 +44,17 @@ impl<S: StorageProvider> Directory<S> {
         Ok(writer)
     }
 
-    /// Returns `None` if the file is missing, for example because a newer snapshot has replaced it.
-    pub(crate) async fn read_blocks(&self, path: PathBuf) -> Result<Option<BlockReader<S>>, Error> {
+    pub(crate) async fn read_blocks(&self, path: PathBuf) -> Result<BlockReader<S>, Error> {
         let file = match self.storage.open(&path, OpenOptions::read_only()).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Err(Error::storage(path, "the file is missing"));
+            }
             opened => opened.map_err(|error| Error::storage(&path, error))?,
         };
         let mut reader = BlockReader { path, file, len: 0, checksum: 0 };
         let magic = reader.read(MAGIC.len()).await?;
         match magic.strip_prefix(&MAGIC[..MAGIC.len() - 2]) {
-            Some([b'1' | b'2', b'\n']) => Ok(Some(reader)),
+            Some([b'1' | b'2', b'\n']) => Ok(reader),
             Some([b'3'..=b'9', _]) => Err(Error::storage(reader.path, LATER_RELEASE)),
             _ => Err(reader.corrupt()),
         }

@@ -10,7 +10,7 @@ use samestep_provider_traits::{File, Metadata, OpenOptions, StorageProvider};
 use super::Directory;
 use crate::consensus::recovery::Promises;
 use crate::error::Error;
-use crate::records::encode;
+use crate::records::{decode, encode};
 
 impl<S: StorageProvider> Directory<S> {
     pub(crate) async fn write_mark(&self, promises: Promises) -> Result<(), Error> {
@@ -45,7 +45,7 @@ impl<S: StorageProvider> Directory<S> {
         };
         let body =
             bytes.split_last_chunk().filter(|(body, sum)| crc32fast::hash(body).to_le_bytes() == **sum);
-        let mark = body.and_then(|(body, _)| postcard::from_bytes::<(u128, Promises)>(body).ok());
+        let mark = body.and_then(|(body, _)| decode::<(u128, Promises)>(body));
         Ok(mark.filter(|(stored, _)| *stored == birth).map(|(_, promises)| promises))
     }
 }

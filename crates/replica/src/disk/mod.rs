@@ -14,7 +14,7 @@ use samestep_wal::{Index, LocalWal, LogId, StateRecord};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::recovery::Promises;
+use crate::consensus::recovery::{LocalState, Promises};
 use crate::consensus::state::{Header, State};
 use crate::consensus::{Core, LOG, Recovered, Store};
 use crate::entropy;
@@ -22,7 +22,7 @@ use crate::error::Error;
 use crate::machine::Machine;
 use crate::mechanisms::recovery::RecoveryState;
 use crate::options::Options;
-use crate::records::encode;
+use crate::records::{decode, encode};
 
 /// The files of one node.
 #[derive(Clone, Debug)]
@@ -57,12 +57,16 @@ impl<S: StorageProvider> Directory<S> {
         let (path, log) = (this.path.join(LOG), this.open_log(world, options, &random).await?);
         let newest = this.clean_up().await?;
         this.claim(&log, options.id, newest.is_some(), &random).await?;
-        let mut recovery = this.read_slot(&log, RECOVERY)?.unwrap_or_default();
-        if let RecoveryState::Diverged(index) = recovery {
-            return Err(Error::Diverged { id: options.id, index });
+        let (mut recovery, local) = this.read_local_state(&log)?;
+        match (recovery, local.reordered_at.filter(|_| !M::HAS_UNORDERED_BYTES)) {
+            (RecoveryState::Diverged(index), _) | (_, Some(index)) => {
+                return Err(Error::Diverged { id: options.id, index });
+            }
+            (RecoveryState::Forked, _) => return Err(Error::forked(&this.path)),
+            _ => {}
         }
         let (header, state, snapshot_bytes) = match newest {
-            Some(index) => this.load(index).await?,
+            Some(index) => this.load_snapshot(index, !M::HAS_UNORDERED_BYTES && !local.has_agreed).await?,
             None => (Header::default(), State::default(), 0),
         };
         let store = Box::pin(Store::open(log.clone(), header.to_snapshot())).await;
@@ -72,11 +76,12 @@ impl<S: StorageProvider> Directory<S> {
             this.read_mark().await?.filter(|mark| mark.commit <= kept.commit && mark.vote <= kept.vote);
         if mark.is_none() {
             recovery = RecoveryState::Recovering;
-            this.store_recovery(&log, recovery).await?;
+            this.write_slot(&log, RECOVERY, encode(&recovery)).await?;
             this.write_mark(Promises::default()).await?;
         }
         let commit = mark.map_or(0, |mark| mark.commit);
-        let core = Core::new(options, Recovered { store, state, snapshot_bytes, commit, recovery }, random);
+        let core =
+            Core::new(options, Recovered { store, state, snapshot_bytes, commit, recovery, local }, random);
         Ok((this, core.map_err(|error| Error::log(path, error))?))
     }
 
@@ -100,15 +105,24 @@ impl<S: StorageProvider> Directory<S> {
         self.write_slot(log, IDENTITY, encode(&identity)).await
     }
 
-    pub(crate) async fn store_recovery(
+    /// Orders the two writes so that a healthy directory never has a generation that its peers have not stored.
+    pub(crate) async fn store_local_state(
         &self,
         log: &LocalWal<S>,
         recovery: RecoveryState,
+        local: &LocalState,
     ) -> Result<(), Error> {
-        // After a restart, the node needs the answers of its peers again.
+        // After a restart, the node needs the responses of its peers again.
         let recovery =
             if recovery == RecoveryState::CatchingUp { RecoveryState::Recovering } else { recovery };
-        self.write_slot(log, RECOVERY, encode(&recovery)).await
+        let mut writes = [(RECOVERY, encode(&recovery)), (LOCAL_STATE, encode(local))];
+        if recovery == RecoveryState::Healthy {
+            writes.reverse();
+        }
+        for (slot, payload) in writes {
+            self.write_slot(log, slot, payload).await?;
+        }
+        Ok(())
     }
 
     pub(crate) fn snapshot_path(&self, index: u64) -> PathBuf {
@@ -130,9 +144,14 @@ impl<S: StorageProvider> Directory<S> {
         Ok(opened.map_err(|error| Error::storage(&path, error))?.0)
     }
 
+    fn read_local_state(&self, log: &LocalWal<S>) -> Result<(RecoveryState, LocalState), Error> {
+        let recovery = self.read_slot(log, RECOVERY)?.unwrap_or_default();
+        Ok((recovery, self.read_slot(log, LOCAL_STATE)?.unwrap_or_default()))
+    }
+
     fn read_slot<T: DeserializeOwned>(&self, log: &LocalWal<S>, slot: u16) -> Result<Option<T>, Error> {
         let Some(record) = log.state(slot) else { return Ok(None) };
-        let value = postcard::from_bytes(&record.payload).ok().filter(|_| record.aux <= VERSION);
+        let value = decode(&record.payload).filter(|_| record.aux <= VERSION);
         value.map(Some).ok_or_else(|| Error::storage(&self.path, LATER_RELEASE))
     }
 
@@ -141,8 +160,8 @@ impl<S: StorageProvider> Directory<S> {
         log.put_state(slot, record).await.map_err(|error| Error::storage(self.path.join(LOG), error))
     }
 
-    /// Checks that the directory belongs to node `id`, or gives a new one its identity. A new directory, and one of
-    /// version 1, gets its first mark.
+    /// Checks that the directory belongs to node `id`, or gives a new one its identity and its first mark. A directory of
+    /// version 1 gets no mark, because nothing shows whether it is a copy.
     async fn claim(
         &self,
         log: &LocalWal<S>,
@@ -160,9 +179,11 @@ impl<S: StorageProvider> Directory<S> {
             Some(_) if log.state(IDENTITY).is_some_and(|record| record.aux == VERSION) => return Ok(()),
             Some(identity) => identity,
             None if has_snapshot => return Err(Error::LostDirectory { id }),
-            None => Identity { id, directory: entropy::unique(random), cluster: None },
+            None => {
+                self.write_mark(Promises::default()).await?;
+                Identity { id, directory: entropy::unique(random), cluster: None }
+            }
         };
-        self.write_mark(Promises::default()).await?;
         self.store_identity(log, identity).await
     }
 
@@ -218,6 +239,9 @@ const SNAPSHOT: &str = "snapshot-";
 /// The state slot of the identity. Its `aux` field has the version of the directory's format.
 const IDENTITY: u16 = 2;
 const RECOVERY: u16 = 3;
+const LOCAL_STATE: u16 = 4;
+/// The slot of the path at which `restore_from` has found the source of the cluster.
+const SOURCE_PATH: u16 = 5;
 const VERSION: u64 = 2;
 /// The log writes up to this many bytes with one sync.
 const SYNC_BYTES: usize = 8 << 20;

@@ -1,5 +1,7 @@
 //! The records of a snapshot: its header, the metadata, the outbox, and the parts of the machine. A backup is a snapshot.
 
+use std::cell::OnceCell;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use samestep_emission::Outbox;
@@ -10,7 +12,8 @@ use super::blocks::MADE;
 use crate::consensus::state::{Header, Image, Metadata, State, check_version};
 use crate::error::Error;
 use crate::machine::Machine;
-use crate::records::{self, encode};
+use crate::mechanisms::hashes::{Difference, StateHash};
+use crate::records::{self, decode, encode};
 
 impl<S: StorageProvider> Directory<S> {
     /// Makes `image` durable. Returns its header, and the length of its file.
@@ -29,7 +32,20 @@ impl<S: StorageProvider> Directory<S> {
     ///
     /// [`Error::Storage`], [`Error::Machine`] or [`Error::Outdated`].
     pub async fn load<M: Machine>(&self, index: u64) -> Result<(Header, State<M>, u64), Error> {
-        let loaded = self.read_image(self.snapshot_path(index)).await?;
+        self.load_snapshot(index, false).await
+    }
+
+    pub(crate) async fn is_snapshot_missing(&self, index: u64) -> bool {
+        let metadata = self.storage.metadata(&self.snapshot_path(index)).await;
+        metadata.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    }
+
+    pub(super) async fn load_snapshot<M: Machine>(
+        &self,
+        index: u64,
+        checks_order: bool,
+    ) -> Result<(Header, State<M>, u64), Error> {
+        let loaded = self.read_image(self.snapshot_path(index), checks_order).await?;
         if loaded.0.index != index {
             return Err(Error::storage(self.snapshot_path(index), "it is corrupt, or was renamed"));
         }
@@ -69,14 +85,24 @@ impl<S: StorageProvider> Directory<S> {
         Ok((header, file.finish(path).await?))
     }
 
+    pub(super) async fn read_header(&self, path: PathBuf) -> Result<Header, Error> {
+        let mut file = self.read_blocks(path).await?;
+        let block = file.next().await?.unwrap_or_default();
+        let header =
+            records::take(&mut &block[..]).and_then(|record| decode(record.strip_prefix(&[HEADER])?));
+        header.ok_or_else(|| file.corrupt())
+    }
+
+    /// If the call `checks_order`, and release 0.3.0 has written the state, the machine must reproduce each part exactly.
     pub(super) async fn read_image<M: Machine>(
         &self,
         path: PathBuf,
+        checks_order: bool,
     ) -> Result<(Header, State<M>, u64), Error> {
-        let missing = Error::storage(&path, "the file is missing");
-        let mut file = self.read_blocks(path).await?.ok_or(missing)?;
+        let mut file = self.read_blocks(path).await?;
         let (mut header, mut metadata) = (Header::default(), Metadata::default());
         let (mut outbox, mut machine, mut pieces) = (Vec::new(), M::default(), Vec::new());
+        let mut hash = checks_order.then(StateHash::default);
         while let Some(block) = file.next().await? {
             let mut rest = &block[..];
             while !rest.is_empty() {
@@ -88,23 +114,35 @@ impl<S: StorageProvider> Directory<S> {
                 }
                 match kind {
                     PIECE => continue,
-                    HEADER => header = postcard::from_bytes(bytes).map_err(|_| file.corrupt())?,
+                    HEADER => header = decode(bytes).ok_or_else(|| file.corrupt())?,
                     METADATA => {
-                        metadata = postcard::from_bytes(bytes).map_err(|_| file.corrupt())?;
+                        metadata = decode(bytes).ok_or_else(|| file.corrupt())?;
                         check_version::<M>(metadata.version)?;
                     }
                     OUTBOX => outbox.extend_from_slice(bytes),
-                    PART => machine
-                        .restore(bytes)
-                        .map_err(|error| Error::Machine { index: header.index, source: error.into() })?,
+                    PART => {
+                        // Another version may encode the same state differently.
+                        hash.take_if(|_| {
+                            metadata.extension.has_exact_hashes || metadata.version != M::VERSION
+                        });
+                        if let Some(hash) = &mut hash {
+                            hash.add(bytes);
+                        }
+                        machine.restore(bytes).map_err(|error| Error::machine(header.index, error))?;
+                    }
                     _ => return Err(file.corrupt()),
                 }
                 pieces.clear();
             }
         }
+        if hash.and_then(|hash| hash.difference(&StateHash::of(machine.snapshot())))
+            == Some(Difference::Order)
+        {
+            return Err(Error::unordered(header.index));
+        }
         let outbox = Outbox::restore(&outbox).map_err(|error| Error::storage(&file.path, error))?;
         let members = header.members.clone();
-        Ok((header, State { machine, outbox, members, metadata }, file.len))
+        Ok((header, State { machine, outbox, members, metadata, deadline: OnceCell::new() }, file.len))
     }
 }
 

@@ -12,7 +12,7 @@ use crate::members::tolerance;
 
 pub(crate) struct Recovery {
     state: RecoveryState,
-    /// The peers that have responded to this start of the node.
+    /// The peers that have responded since the last [`Self::restart`].
     witnesses: BTreeMap<u64, Witness>,
 }
 
@@ -27,6 +27,8 @@ pub(crate) enum RecoveryState {
     CatchingUp,
     /// A majority had another state after this entry.
     Diverged(u64),
+    /// The directory is an old copy of a sole voter, and has continued without the later voters.
+    Forked,
 }
 
 /// The term and the index of the last entry of a log.
@@ -52,9 +54,17 @@ impl Recovery {
         matches!(self.state, RecoveryState::Recovering | RecoveryState::CatchingUp)
     }
 
-    /// Returns `false` if the node was not healthy.
-    pub(crate) fn begin(&mut self) -> bool {
-        self.change(RecoveryState::Healthy, RecoveryState::Recovering)
+    /// Begins to wait for new responses. A final verdict stays.
+    pub(crate) fn restart(&mut self) {
+        if self.state == RecoveryState::Healthy || self.is_recovering() {
+            self.state = RecoveryState::Recovering;
+            self.witnesses.clear();
+        }
+    }
+
+    /// Discards the response of a peer that a copy has replaced.
+    pub(crate) fn forget(&mut self, id: u64) {
+        self.witnesses.remove(&id);
     }
 
     /// Call it once there is a floor. If it returns `true`, the node must adopt the term of its peers.
@@ -72,6 +82,10 @@ impl Recovery {
 
     pub(crate) fn handle_divergence(&mut self, index: u64) {
         self.state = RecoveryState::Diverged(index);
+    }
+
+    pub(crate) fn handle_fork(&mut self) {
+        self.state = RecoveryState::Forked;
     }
 
     pub(crate) fn handle_response(&mut self, from: u64, last: LogEnd, is_healthy: bool) {
@@ -138,8 +152,11 @@ mod tests {
     #[test]
     fn a_node_adopts_a_term_once_per_recovery() {
         let mut recovery = Recovery::new(RecoveryState::Healthy);
-        assert!(recovery.begin() && recovery.begin_catching_up());
-        assert!(!recovery.begin() && !recovery.begin_catching_up() && recovery.is_recovering());
+        recovery.handle_response(2, (1, 5), true);
+        recovery.restart();
+        assert_eq!(recovery.floor(1, &[1, 2]), None);
+        assert!(recovery.begin_catching_up());
+        assert!(!recovery.begin_catching_up() && recovery.is_recovering());
         recovery.finish();
         assert_eq!(recovery.state(), RecoveryState::Healthy);
     }

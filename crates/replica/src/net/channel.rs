@@ -5,17 +5,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use samestep_provider_traits::{IoBuf, IoBufMut, NetworkProvider, Providers, TcpStream, TimeProvider};
+use samestep_provider_traits::{IoBuf, IoBufMut, Providers, TcpStream, TimeProvider};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use snow::StatelessTransportState;
 
+use super::dialer::{CONNECT_TIMEOUT, Dialer, Stream};
 use super::handshake;
 use super::protocol::{Request, Response};
 use super::queue::{Frame, Queue};
-use crate::records::{SEQUENCE_BYTES_MAX, encode};
-
-pub(crate) type Stream<P> = <<P as Providers>::Network as NetworkProvider>::TcpStream;
+use crate::records::{SEQUENCE_BYTES_MAX, decode, encode};
 
 /// After an error or a dropped future, the half that had it is unusable.
 pub(crate) struct Channel<P: Providers> {
@@ -49,14 +48,14 @@ pub(crate) struct Reader<P: Providers> {
 impl<P: Providers> Channel<P> {
     /// Connects with the first of `secrets` that the peer accepts, and exchanges `request` for its response.
     pub(crate) async fn call(
-        world: &P,
+        dialer: &Dialer<P>,
         address: &str,
         secrets: &[Vec<u8>],
         request: &Request,
     ) -> io::Result<(Self, Response)> {
-        let time = world.time();
+        let time = dialer.time();
         for secret in secrets {
-            let stream = time.timeout(CONNECT_TIMEOUT, world.network().connect_to(address)).await??;
+            let stream = dialer.connect(address).await?;
             let handshake = Box::pin(handshake::connect(&stream, secret));
             let Some(noise) = time.timeout(CONNECT_TIMEOUT, handshake).await?? else { continue };
             let mut channel = Self::new(stream, noise);
@@ -221,7 +220,7 @@ impl<P: Providers> Reader<P> {
         loop {
             let frame = self.next(time, silence).await?;
             if !frame.is_empty() {
-                return postcard::from_bytes(&frame).map_err(|_| invalid(MALFORMED));
+                return decode(&frame).ok_or_else(|| invalid(MALFORMED));
             }
         }
     }
@@ -269,8 +268,6 @@ pub(crate) const MALFORMED: &str = "the peer has sent a malformed frame";
 /// A connection between nodes ends after this time without a sign of the peer.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
 pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// The limit of the connect, and that of the handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 const TAG_BYTES: usize = 16;
 const PLAIN_BYTES_MAX: usize = u16::MAX as usize - TAG_BYTES;
 const LONG_BYTES: usize = 8 << 10;

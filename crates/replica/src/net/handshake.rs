@@ -73,7 +73,7 @@ async fn read(stream: &impl TcpStream) -> io::Result<Vec<u8>> {
              start them with this release",
         ));
     } else if magic != MAGIC {
-        return Err(io::Error::other("the peer is no node of samestep-replica"));
+        return Err(io::Error::other("the peer is not a samestep-replica node"));
     }
     let (read, message) = stream.read_exact(Vec::with_capacity(MESSAGE_BYTES)).await;
     read.map(|()| message)

@@ -1,5 +1,5 @@
-//! The first frame of a connection in each direction, and the records between peers. A later release may append fields
-//! and variants.
+//! The first frame of a connection in each direction, and the records between peers. A later release may add variants,
+//! and may append fields to the end of a frame's outermost value.
 
 use std::io;
 
@@ -10,20 +10,22 @@ use serde::{Deserialize, Serialize};
 
 use super::channel::{MALFORMED, invalid};
 use super::queue::Frame;
-use crate::consensus::status::Status;
+use crate::consensus::state::Source;
+use crate::consensus::status::{Credentials, Status};
 use crate::consensus::watchers::{Cursor, WatchId};
 use crate::disk::Identity;
+use crate::mechanisms::generations::Process;
 use crate::members::MemberRecord;
-use crate::records::{self, encode};
+use crate::records::{self, decode, encode};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
     /// Asks for [`Response::Identity`].
     Identify,
     /// Frames of [`Record`]s follow.
-    Link(Hello, LinkKind),
+    Link(Hello, LinkKind, #[serde(deserialize_with = "records::appended")] Option<Credentials>),
     /// A frame with Raft's message follows, then one for each block of the file, and an empty one.
-    Snapshot(Hello),
+    Snapshot(Hello, #[serde(deserialize_with = "records::appended")] Option<Credentials>),
     /// Starts the watch if there is no cursor. Frames of acknowledgements follow.
     Watch(WatchId, Option<Cursor>),
     /// Removes the watch.
@@ -54,7 +56,7 @@ pub(crate) enum Response {
     Refused(String),
     /// The caller is no member any more.
     Removed,
-    Identity(NodeInfo),
+    Identity(Box<NodeInfo>),
     NotLeading {
         leader: Option<String>,
     },
@@ -68,6 +70,10 @@ pub(crate) enum Response {
     Busy,
     /// The change may have taken effect.
     Unknown,
+    /// A later copy of the caller's directory has replaced it.
+    Superseded,
+    /// The caller is a copy, and its original still responds.
+    Duplicate,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -78,11 +84,29 @@ pub(crate) struct NodeInfo {
     pub(crate) version: u32,
     /// Whether the node has a state to restore.
     pub(crate) restores: bool,
+    #[serde(deserialize_with = "records::appended")]
+    pub(crate) details: Option<NodeDetails>,
+}
+
+/// The fields that release 0.3.0 lacks.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct NodeDetails {
+    pub(crate) credentials: Credentials,
+    /// The source that the node has read for a new cluster.
+    pub(crate) source: Option<Source>,
+    /// The node's own address in its options.
+    pub(crate) configured_address: Option<String>,
+}
+
+impl NodeInfo {
+    pub(crate) fn process(&self) -> Process {
+        self.details.as_ref().map_or_default(|details| details.credentials.process)
+    }
 }
 
 pub(crate) enum Record {
     Message(Message),
-    Status(Status),
+    Status(Box<Status>),
 }
 
 impl Record {
@@ -112,9 +136,7 @@ impl Record {
         while let Some(record) = records::take_shared(frame) {
             match record.split_first() {
                 Some((&STATUS, bytes)) => {
-                    return Ok(Some(Self::Status(
-                        postcard::from_bytes(bytes).map_err(|_| invalid(MALFORMED))?,
-                    )));
+                    return Ok(Some(Self::Status(decode(bytes).ok_or_else(|| invalid(MALFORMED))?)));
                 }
                 Some((&MESSAGE, bytes)) => {
                     let mut message = Message::parse_from_bytes(bytes).map_err(|_| invalid(MALFORMED))?;
@@ -137,7 +159,7 @@ const STATUS: u8 = 2;
 #[cfg(test)]
 mod tests {
     use super::{Cursor, Hello, Identity, LinkKind, MemberRecord, NodeInfo, Request, Response, WatchId};
-    use crate::records::encode;
+    use crate::records::{decode, encode};
 
     /// Nodes of two releases work together during an upgrade.
     #[test]
@@ -145,27 +167,41 @@ mod tests {
         let member = |id| MemberRecord { id, address: "a:1".into(), is_voter: true, directory: 9 };
         let hello = || Hello { cluster: 300, from: member(1), to: member(2) };
         let identity = Identity { id: 1, directory: 2, cluster: Some(3) };
-        let info = NodeInfo { identity, founders: Vec::new(), version: 4, restores: true };
+        let info = NodeInfo { identity, founders: Vec::new(), version: 4, restores: true, details: None };
         let (watch, after) = (WatchId { name: 5, fingerprint: 6 }, Cursor { seq: 7, history: 8 });
         for (found, expected) in [
             (encode(&Request::Identify), &b"\0"[..]),
             (
-                encode(&Request::Link(hello(), LinkKind::Entries)),
-                b"\x01\xac\x02\x01\x03a:1\x01\x09\x02\x03a:1\x01\x09\x01",
+                encode(&Request::Link(hello(), LinkKind::Entries, None)),
+                b"\x01\xac\x02\x01\x03a:1\x01\x09\x02\x03a:1\x01\x09\x01\0",
             ),
-            (encode(&Request::Snapshot(hello()))[..1].to_vec(), b"\x02"),
+            (encode(&Request::Snapshot(hello(), None))[..1].to_vec(), b"\x02"),
             (encode(&Request::Watch(watch, Some(after))), b"\x03\x05\x06\x01\x07\x08"),
             (encode(&Request::Cancel(watch)), b"\x04\x05\x06"),
             (encode(&Request::Change { cluster: 1 }), b"\x05\x01"),
             (encode(&Response::Accepted), b"\0"),
             (encode(&Response::Refused("r".into())), b"\x01\x01r"),
             (encode(&Response::Removed), b"\x02"),
-            (encode(&Response::Identity(info)), b"\x03\x01\x02\x01\x03\0\x04\x01"),
+            (encode(&Response::Identity(info.into())), b"\x03\x01\x02\x01\x03\0\x04\x01\0"),
             (encode(&Response::NotLeading { leader: None }), b"\x04\0"),
             (encode(&Response::Watching { after, members: Vec::new() }), b"\x05\x07\x08\0"),
             (encode(&[Response::Gone, Response::Busy, Response::Unknown]), b"\x06\x07\x08"),
         ] {
             assert_eq!(found, expected);
         }
+    }
+
+    #[test]
+    fn the_values_of_release_0_3_0_end_before_the_appended_fields() {
+        let link = decode(b"\x01\xac\x02\x01\x03a:1\x01\x09\x02\x03a:1\x01\x09\x01");
+        assert!(matches!(link, Some(Request::Link(_, LinkKind::Entries, None))));
+        let identity = decode(b"\x03\x01\x02\x01\x03\0\x04\x01");
+        assert!(
+            matches!(identity, Some(Response::Identity(node)) if node.restores && node.details.is_none())
+        );
+        // This status has one digest, and one voter.
+        let status: super::Status =
+            decode(b"\x01\x02\x03\x03\x09\0\x08\x01\x01\0\x03\x01\x08\x05\0\0\0\0\0\x01").unwrap();
+        assert_eq!(status.applied, 8);
     }
 }

@@ -13,13 +13,14 @@ use crate::error::{CallError, Error};
 use crate::machine::Machine;
 
 impl<M: Machine, P: Providers> Node<M, P> {
-    /// Waits until the machine has each command that was confirmed before this call.
+    /// Waits until the machine has each command that was acknowledged before this call, and no deadline that has passed.
     pub(crate) async fn confirm_read(&self) -> Result<(), CallError> {
         loop {
-            if self.update(Core::read)?.await.is_err() {
+            let Ok(time_ms) = self.update(Core::read)?.await else {
                 return Err(self.core.borrow().refusal());
-            }
-            if !self.core.borrow().is_restoring() {
+            };
+            // The node may have applied further entries meanwhile.
+            if !self.core.borrow().is_restoring() && !self.core.borrow().is_overdue(time_ms) {
                 return self.check_readable();
             }
         }
@@ -62,10 +63,11 @@ impl<M: Machine, P: Providers> Node<M, P> {
         self.stop(Error::Closed);
         self.tasks.close().await;
         let (log, recovery) = (self.core.borrow().log(), self.core.borrow().recovery_state());
+        let local = self.core.borrow().local_state();
         let is_stalled = self.core.borrow().is_disk_stalled();
         let mut marked = Ok(());
         if earlier.is_none() && !is_stalled {
-            marked = self.directory.store_recovery(&log, recovery).await;
+            marked = self.directory.store_local_state(&log, recovery, &local).await;
             marked = marked.and(self.directory.write_mark(promises).await);
         }
         let closed = log.close().await.map_err(|error| Error::storage(self.options.dir.join(LOG), error));

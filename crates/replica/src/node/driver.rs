@@ -7,9 +7,9 @@ use samestep_provider_traits::{Providers, TaskProvider, TimeProvider};
 
 use super::Node;
 use crate::consensus::Core;
-use crate::consensus::checks::Digest;
 use crate::error::Error;
 use crate::machine::Machine;
+use crate::mechanisms::hashes::StateHash;
 use crate::net::protocol::Record;
 
 impl<M: Machine, P: Providers> Node<M, P> {
@@ -68,7 +68,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
             }
         }
         let (messages, statuses) = (core.poll_messages(), core.poll_statuses());
-        let (flush, fetch, digest) = (core.poll_flush(), core.poll_fetch(), core.poll_digest());
+        let (flush, fetch, hash) = (core.poll_flush(), core.poll_fetch(), core.poll_hash());
         let (image, restore) = (image.or_else(|| core.poll_snapshot()), core.poll_restore());
         if core.state.applied() != applied && self.intake.waiting().calls > 0 {
             self.intake.signal.set();
@@ -76,7 +76,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
         drop(core);
         // The links come first, so that the followers sync while this node does.
         for (peer, status) in statuses {
-            self.send(peer, Record::Status(status));
+            self.send(peer, Record::Status(Box::new(status)));
         }
         for message in messages {
             self.send(message.to, Record::Message(message));
@@ -89,8 +89,8 @@ impl<M: Machine, P: Providers> Node<M, P> {
                 fetch.await.map(|fetched| node.update(|core| core.handle_fetched(fetched)))
             });
         }
-        if let Some((index, parts)) = digest {
-            self.spawn("replica digest", move |node| node.digest(index, parts));
+        if let Some((index, parts)) = hash {
+            self.spawn("replica hash", move |node| node.hash(index, parts));
         }
         if let Some(image) = image {
             self.spawn("replica snapshot", async |node| {
@@ -119,16 +119,16 @@ impl<M: Machine, P: Providers> Node<M, P> {
         Ok(())
     }
 
-    async fn digest(self: Rc<Self>, index: u64, parts: impl Iterator<Item = Vec<u8>>) -> Result<(), Error> {
-        let (mut digest, mut paused_at) = (Digest::default(), 0);
+    async fn hash(self: Rc<Self>, index: u64, parts: impl Iterator<Item = Vec<u8>>) -> Result<(), Error> {
+        let (mut hash, mut paused_at) = (StateHash::default(), 0);
         for part in parts {
-            digest.add(&part);
-            if digest.cost >= paused_at + DIGEST_COST_PER_TURN {
-                paused_at = digest.cost;
+            hash.add(&part);
+            if hash.cost() >= paused_at + HASH_COST_PER_TURN {
+                paused_at = hash.cost();
                 self.world.task().yield_to_io().await;
             }
         }
-        self.update(|core| core.handle_digest(index, digest));
+        self.update(|core| core.handle_hash(index, hash));
         Ok(())
     }
 
@@ -140,4 +140,4 @@ impl<M: Machine, P: Providers> Node<M, P> {
 
 /// Maximum number of commands and entries per turn.
 const STEPS_MAX: u32 = 1 << 14;
-const DIGEST_COST_PER_TURN: u64 = 100_000;
+const HASH_COST_PER_TURN: u64 = 100_000;

@@ -1,6 +1,5 @@
 //! The outgoing connections to each peer. Records that find none are dropped, and the core repeats them.
 
-use std::cell::RefCell;
 use std::io;
 use std::pin::pin;
 use std::rc::Rc;
@@ -12,6 +11,7 @@ use samestep_local_sync::CancelToken;
 use samestep_provider_traits::{Providers, TimeProvider};
 
 use super::Node;
+use crate::consensus::status::Credentials;
 use crate::error::Error;
 use crate::machine::Machine;
 use crate::net::channel::{Channel, MALFORMED, invalid};
@@ -25,9 +25,6 @@ pub(super) struct Link(Rc<Shared>);
 struct Shared {
     /// By kind.
     queues: [Queue; 2],
-    /// The address at which the peer has last accepted a call, and that of the control kind while it is connected.
-    last_address: RefCell<Option<String>>,
-    connected_address: RefCell<Option<String>>,
     closed: CancelToken,
 }
 
@@ -51,13 +48,18 @@ impl<M: Machine, P: Providers> Node<M, P> {
             },
             status @ Record::Status(_) => (LinkKind::Control, status),
         };
-        if !self.link(peer).is_some_and(|link| link.queues[kind as usize].push(|frame| record.write(frame))) {
-            self.update(|core| core.handle_unreachable(peer));
+        let queue = self.link(peer);
+        let queue = queue.as_ref().map(|link| &link.queues[kind as usize]);
+        if !queue.is_some_and(|queue| queue.push(|frame| record.write(frame))) {
+            // The core sends all batches again, and they must find room.
+            queue.filter(|_| kind == LinkKind::Entries).inspect(|queue| queue.clear());
+            self.update(|core| core.handle_unreachable(peer, kind == LinkKind::Entries));
         }
     }
 
     /// Keeps a link to each member, also an idle one. So a node learns of its removal, and an erased node of its past.
     pub(super) fn update_links(self: &Rc<Self>) {
+        self.update_address_book();
         self.links.borrow_mut().retain(|id, _| !self.was_removed(*id));
         let members: Vec<u64> = self.core.borrow().state.members.current.keys().copied().collect();
         for id in members {
@@ -68,45 +70,32 @@ impl<M: Machine, P: Providers> Node<M, P> {
     /// The addresses at which the member `id` may be, the most likely one first. Directories identify the members, so an
     /// address is only a hint.
     pub(super) fn addresses(&self, id: u64) -> Vec<String> {
-        let last = self.links.borrow().get(&id).and_then(|link| link.0.last_address.borrow().clone());
-        let announced = self.announced.borrow().get(&id).map(|member| member.address.clone());
-        let stored = self.core.borrow().state.members.current.get(&id).map(|member| member.address.clone());
-        let mut addresses = Vec::new();
-        for address in [last, self.options.address(id).cloned(), stored, announced].into_iter().flatten() {
-            if !addresses.contains(&address) {
-                addresses.push(address);
-            }
-        }
-        addresses
+        self.update_address_book();
+        self.book.borrow().candidates(id, self.options.address(id), self.core.borrow().avoids_original_of(id))
     }
 
-    /// The address that the member `id` has for itself, if that is known to work.
-    pub(super) fn working_address(&self, id: u64) -> Option<String> {
-        let announced = self.announced.borrow();
-        if id == self.options.id {
-            // A peer's hello names the address that it has called.
-            let is_alone = self.links.borrow().is_empty();
-            let is_reached =
-                |own: &&String| is_alone || announced.get(&id).is_some_and(|member| member.address == **own);
-            return self.options.address(id).filter(is_reached).cloned();
-        }
-        let connected = self.links.borrow().get(&id)?.0.connected_address.borrow().clone();
-        connected.filter(|address| announced.get(&id).is_some_and(|member| member.address == *address))
-    }
-
-    /// Connects to `peer` for the purpose of `request`, and returns its address too. The inner error allows a retry.
+    /// Connects to `peer` for the purpose of `request`. The inner error allows a retry.
     pub(super) async fn call_peer(
         &self,
         peer: u64,
-        request: impl Fn(Hello) -> Request,
-    ) -> Result<io::Result<(Channel<P>, String)>, Error> {
+        request: impl Fn(Hello, Option<Credentials>) -> Request,
+    ) -> Result<io::Result<Channel<P>>, Error> {
+        let id = self.options.id;
         let mut errors = Vec::new();
         for address in self.addresses(peer) {
-            let Some(mut hello) = self.hello(peer) else { break };
-            hello.to.address.clone_from(&address);
-            let error = match self.call(&address, &request(hello)).await {
-                Ok((channel, Response::Accepted)) => return Ok(Ok((channel, address))),
-                Ok((_, Response::Removed)) => return Err(Error::Removed { id: self.options.id }),
+            let Some((hello, credentials)) = self.hello(peer, &address) else { break };
+            let process = credentials.process;
+            let error = match self.call(&address, &request(hello, Some(credentials))).await {
+                Ok((channel, Response::Accepted)) => {
+                    self.book.borrow_mut().handle_reached(peer, &address);
+                    return Ok(Ok(channel));
+                }
+                Ok((_, Response::Removed)) => return Err(Error::Removed { id }),
+                Ok((_, Response::Duplicate)) => return Err(Error::Duplicate { id }),
+                Ok((_, Response::Superseded)) => {
+                    self.update(|core| core.handle_superseded(process))?;
+                    return Ok(Err(io::ErrorKind::ResourceBusy.into()));
+                }
                 Ok((_, Response::Refused(reason))) => invalid(reason),
                 Ok((_, Response::Busy)) => return Ok(Err(io::ErrorKind::ResourceBusy.into())),
                 Ok(_) => invalid(MALFORMED),
@@ -117,20 +106,21 @@ impl<M: Machine, P: Providers> Node<M, P> {
         for (address, error) in &errors {
             self.warn_of_peer(&format!("node {peer} at {address}"), error);
         }
-        Ok(Err(io::ErrorKind::NotConnected.into()))
+        let causes: Vec<String> =
+            errors.iter().map(|(address, error)| format!("{address}: {error}")).collect();
+        Ok(Err(io::Error::other(causes.join("; "))))
     }
 
     fn link(self: &Rc<Self>, peer: u64) -> Option<Rc<Shared>> {
         if let Some(Link(link)) = self.links.borrow().get(&peer) {
             return Some(Rc::clone(link));
         }
-        // The node remembers both ends, because its membership is empty during a restore, and lacks it after its removal.
-        let ends = [self.member(self.options.id)?, self.member(peer)?];
         if peer == self.options.id || self.was_removed(peer) {
             return None;
         }
-        for member in ends {
-            self.announced.borrow_mut().entry(member.id).or_insert(member);
+        self.update_address_book();
+        if [self.options.id, peer].iter().any(|id| self.book.borrow().member(*id).is_none()) {
+            return None;
         }
         let link = Rc::new(Shared::default());
         self.links.borrow_mut().insert(peer, Link(Rc::clone(&link)));
@@ -145,21 +135,25 @@ impl<M: Machine, P: Providers> Node<M, P> {
 
     async fn keep_link(&self, peer: u64, kind: LinkKind, link: &Shared) -> Result<(), Error> {
         let (time, queue) = (self.world.time(), &link.queues[kind as usize]);
-        let mut ended_at = time.now();
+        let mut reported_at = Some(time.now() + PATIENCE);
         loop {
-            if let Ok((channel, address)) = self.call_peer(peer, |hello| Request::Link(hello, kind)).await? {
-                let Channel { mut sender, mut reader } = channel;
-                link.last_address.replace(Some(address.clone()));
-                link.connected_address.replace(Some(address));
-                let _ended: Either<_, _> = select(pin!(sender.pump(time, queue)), pin!(reader.ended())).await;
-                link.connected_address.take();
-                ended_at = time.now();
-            } else if time.now() > ended_at + PATIENCE {
-                let problem = invalid("it has not answered for a minute: start it, or replace it");
-                self.warn_of_peer(&format!("node {peer}"), &problem);
+            match self.call_peer(peer, |hello, credentials| Request::Link(hello, kind, credentials)).await? {
+                Ok(Channel { mut sender, mut reader }) => {
+                    let _ended: Either<_, _> =
+                        select(pin!(sender.pump(time, queue)), pin!(reader.ended())).await;
+                    reported_at = Some(time.now() + PATIENCE);
+                }
+                Err(error)
+                    if kind == LinkKind::Control && reported_at.take_if(|at| time.now() > *at).is_some() =>
+                {
+                    let problem =
+                        format!("it has not responded for a minute ({error}): start it, or replace it");
+                    self.warn_of_peer(&format!("node {peer}"), &invalid(problem));
+                }
+                Err(_) => {}
             }
             queue.clear();
-            self.update(|core| core.handle_unreachable(peer));
+            self.update(|core| core.handle_unreachable(peer, kind == LinkKind::Entries));
             self.sleep_a_tick().await;
         }
     }

@@ -2,17 +2,21 @@
 
 use std::io;
 use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
 
 use samestep_provider_traits::{Providers, TimeProvider};
 
 use super::Node;
 use crate::consensus::Core;
-use crate::error::{CallError, Error};
+use crate::error::{CallError, DECLARATION, Error};
 use crate::machine::Machine;
+use crate::mechanisms::generations::Admission;
 use crate::mechanisms::peers::Health;
 use crate::members::MemberRecord;
-use crate::net::channel::{Channel, PING_INTERVAL, SILENCE_MAX};
-use crate::net::protocol::{Request, Response};
+use crate::net::channel::{Channel, PING_INTERVAL, SILENCE_MAX, invalid};
+use crate::net::dialer::is_resolving;
+use crate::net::protocol::{NodeInfo, Request, Response};
 use crate::options::check_address;
 
 impl<M: Machine, P: Providers> Node<M, P> {
@@ -50,16 +54,25 @@ impl<M: Machine, P: Providers> Node<M, P> {
         channel.sender.send_value(&response(outcome)).await
     }
 
-    /// Proposes the address that a member has announced, if this leader reaches it there.
-    pub(super) fn store_addresses(&self) {
-        let core = self.core.borrow();
-        let moved = core.state.members.current.values().filter(|_| core.serves()).find_map(|member| {
-            let address = self.working_address(member.id).filter(|address| *address != member.address)?;
-            Some(MemberRecord { address, ..member.clone() })
-        });
-        drop(core);
-        if let Some(member) = moved {
-            let _repeated_at_the_next_tick = self.update(|core| core.propose_member(&member));
+    /// Lets a leader move each member whose own options have a new address, as `add_member` would.
+    pub(super) async fn store_requested_addresses(self: Rc<Self>) -> Result<(), Error> {
+        let request = |id: u64| {
+            self.update_address_book();
+            self.book.borrow().request(id).filter(|_| self.core.borrow().serves()).map(str::to_owned)
+        };
+        loop {
+            self.sleep_timeouts(1).await;
+            let ids: Vec<u64> = self.core.borrow().state.members.current.keys().copied().collect();
+            let mut has_failed = false;
+            for id in ids {
+                let Some(address) = request(id) else { continue };
+                let stored =
+                    self.store_address(id, &address, || request(id).as_ref() == Some(&address)).await;
+                has_failed |= matches!(stored, Err(CallError::Invalid(_)));
+            }
+            if has_failed {
+                self.sleep_timeouts(10).await;
+            }
         }
     }
 
@@ -113,23 +126,106 @@ impl<M: Machine, P: Providers> Node<M, P> {
             && self.core.borrow().health(id) <= Health::Stuck
         {
             return Err(CallError::Invalid(format!(
-                "node {id} is a member, but does not answer: start it, or replace it"
+                "node {id} is a member, but does not respond: start it, or replace it"
             )));
         }
         if !is_there(&old) {
-            let identified = self.identify_member(id, address, old.as_ref()).await;
-            // A concurrent call may have added the node meanwhile.
-            if !is_there(&self.core.borrow().check_member(id, address)?) {
-                let directory = identified?;
-                self.update(|core| core.put_member(id, address, directory))?
-                    .await
-                    .map_err(|_| CallError::Unknown)?;
-            }
+            self.store_address(id, address, || true).await?;
         }
         let has_its_vote = |core: &Core<M, P::Storage>| core.state.members.voters().any(|voter| voter == id);
+        let differs = |core: &Core<M, P::Storage>| core.agrees_with(id) == Some(false);
         let was_removed = |core: &Core<M, P::Storage>| core.state.members.removed.contains(&id);
-        self.await_settled(id, |core| has_its_vote(core) || was_removed(core)).await?;
-        if has_its_vote(&self.core.borrow()) { Ok(()) } else { Err(CallError::Unknown) }
+        self.await_settled(id, |core| has_its_vote(core) || differs(core) || was_removed(core)).await?;
+        let core = self.core.borrow();
+        match (has_its_vote(&core), differs(&core)) {
+            (true, _) => Ok(()),
+            (false, true) => Err(CallError::Invalid(format!(
+                "member {id} gets no vote, because its state differs from the leader's: remove it, and check that it \
+                 runs the same machine; if `snapshot` writes a `HashMap`, add `{DECLARATION}`"
+            ))),
+            (false, false) => Err(CallError::Unknown),
+        }
+    }
+
+    /// Stores the address of a new or an existing member, if the right node responds there and the change `is_wanted`
+    /// afterwards. No other function changes an address.
+    async fn store_address(
+        &self,
+        id: u64,
+        address: &str,
+        is_wanted: impl Fn() -> bool,
+    ) -> Result<(), CallError> {
+        let old = self.core.borrow().check_member(id, address)?;
+        let identified = self.identify_member(id, address, old.as_ref()).await;
+        // A concurrent call may have stored an address meanwhile.
+        let current = self.core.borrow().check_member(id, address)?;
+        if current.is_some_and(|member| member.address == address) || !is_wanted() {
+            return Ok(());
+        }
+        let node = identified?;
+        let configured = node.details.and_then(|details| details.configured_address);
+        let applied =
+            self.update(|core| core.put_member(id, address, node.identity.directory, configured))?;
+        applied.await.map_err(|_| CallError::Unknown)
+    }
+
+    /// Checks that the node at `address` can become the member `id`, or is the member `old`.
+    async fn identify_member(
+        &self,
+        id: u64,
+        address: &str,
+        old: Option<&MemberRecord>,
+    ) -> Result<NodeInfo, CallError> {
+        let time = self.world.time();
+        // The node may have just been started.
+        let mut deadline = time.now() + START_TIME;
+        let error = loop {
+            let identified = self.identify(id, address).await;
+            match identified.and_then(|node| Ok((self.check_node(&node, old)?, node))) {
+                Ok((true, node)) => return Ok(node),
+                Err(error) if is_resolving(&error) => deadline = time.now() + START_TIME,
+                Err(error) if error.kind() == io::ErrorKind::InvalidData || time.now() >= deadline => {
+                    break error;
+                }
+                Ok((false, _)) | Err(_) => {}
+            }
+            if self.stopped.is_cancelled() {
+                return Err(CallError::Stopped);
+            }
+            self.sleep_a_tick().await;
+        };
+        Err(CallError::Invalid(match old {
+            Some(MemberRecord { address: from, .. }) => format!(
+                "cannot move member {id} from {from} to {address}: {error}; stop it, and start it there with its \
+                 directory, or remove it first, and use a new id"
+            ),
+            None => format!(
+                "cannot add node {id} at {address}: {error}; start it with that id, the cluster's secret, no founders \
+                 and an empty directory"
+            ),
+        }))
+    }
+
+    /// Returns `false` if the node is a copy whose original may still run.
+    fn check_node(&self, node: &NodeInfo, old: Option<&MemberRecord>) -> io::Result<bool> {
+        let needed = self.core.borrow().state.metadata.version;
+        if node.version < needed {
+            return Err(invalid(format!(
+                "its machine has version {}, but the cluster needs {needed}",
+                node.version
+            )));
+        }
+        match old {
+            None if node.identity.cluster.is_none() && node.founders.is_empty() => Ok(true),
+            None => Err(invalid("it has founders or a cluster")),
+            Some(old) if node.identity.directory != old.directory => Err(invalid("it has another directory")),
+            Some(old) => match self.core.borrow_mut().judge_process(old.id, node.process()) {
+                Admission::Accepted => Ok(true),
+                Admission::Wait => Ok(false),
+                Admission::Duplicate => Err(invalid("it is a copy, and its original still responds")),
+                Admission::Superseded => Err(invalid("a later copy of its directory has replaced it")),
+            },
+        }
     }
 
     /// Waits until `holds`, and a majority knows of that. Fails once the node has no leader.
@@ -155,3 +251,6 @@ pub(super) fn response(outcome: Result<(), CallError>) -> Response {
         Err(CallError::Unknown) => Response::Unknown,
     }
 }
+
+/// The time for which `add_member` waits for a node that does not respond.
+const START_TIME: Duration = Duration::from_secs(2);

@@ -13,7 +13,7 @@ mod upkeep;
 mod watches;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::pin::pin;
 use std::rc::Rc;
@@ -29,12 +29,14 @@ use self::server::Connections;
 use self::watches::Deliveries;
 use crate::consensus::Core;
 use crate::consensus::invariants::Invariants;
+use crate::consensus::state::Source;
 use crate::disk::{Directory, Identity};
 use crate::error::Error;
 use crate::intake::Intake;
 use crate::machine::Machine;
-use crate::members::MemberRecord;
+use crate::mechanisms::addresses::AddressBook;
 use crate::net::channel::Channel;
+use crate::net::dialer::Dialer;
 use crate::net::protocol::{Request, Response};
 use crate::options::Options;
 
@@ -46,17 +48,21 @@ pub(crate) struct Node<M: Machine, P: Providers> {
     pub(crate) notices: Arc<Notices>,
     directory: Directory<P::Storage>,
     identity: Cell<Identity>,
+    /// The source that the node has read for a new cluster.
+    source: Cell<Option<Source>>,
     /// Held while the node joins a cluster, receives a snapshot, or writes a backup.
     joining: Mutex<()>,
     receiving: Mutex<()>,
     backing_up: Mutex<()>,
-    /// The nodes as their hellos have named them. A node that lags lacks some of them in its membership.
-    announced: RefCell<BTreeMap<u64, MemberRecord>>,
+    book: RefCell<AddressBook>,
+    dialer: Dialer<P>,
     links: RefCell<BTreeMap<u64, Link>>,
     connections: Connections,
     deliveries: Deliveries,
     /// The last warning about each subject.
     warned: RefCell<BTreeMap<String, String>>,
+    /// The members whose wrong clock the node has reported.
+    skewed: RefCell<BTreeSet<u64>>,
     pub(crate) stopped: CancelToken,
     tasks: Gate,
 }
@@ -87,6 +93,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
         let listener = listener
             .map_err(|error| Error::Listen { address: options.listen.clone(), source: Arc::new(error) })?;
         let identity = directory.identity(&core.log())?.expect("an open directory must have an identity");
+        let stored = (core.recovery_state(), core.local_state());
         let node = Rc::new(Self {
             identity: Cell::new(identity),
             intake: Arc::clone(core.intake()),
@@ -95,7 +102,10 @@ impl<M: Machine, P: Providers> Node<M, P> {
             joining: Mutex::new(()),
             receiving: Mutex::new(()),
             backing_up: Mutex::new(()),
-            announced: RefCell::default(),
+            source: Cell::new(None),
+            book: RefCell::default(),
+            dialer: Dialer::new(world.clone()),
+            skewed: RefCell::default(),
             links: RefCell::default(),
             connections: Connections::new(),
             deliveries: Deliveries::new(),
@@ -106,10 +116,16 @@ impl<M: Machine, P: Providers> Node<M, P> {
             options,
             directory,
         });
+        if node.options.has_short_secret() {
+            let does = "has a secret of less than 32 bytes, which an eavesdropper may guess: make one with `openssl rand -hex 32`";
+            node.warn("a secret is short", "secret", does);
+        }
         node.begin_bootstrap().await?;
         node.spawn("replica", Self::drive);
         node.spawn("replica ticks", Self::tick);
-        node.spawn("replica mark", Self::keep_mark);
+        node.spawn("replica records", |node| node.keep_records(stored));
+        node.spawn("replica snapshot file", Self::watch_snapshot);
+        node.spawn("replica addresses", Self::store_requested_addresses);
         node.spawn("replica listener", |node| node.listen(listener));
         Ok(node)
     }
@@ -134,6 +150,10 @@ impl<M: Machine, P: Providers> Node<M, P> {
         self.world.time().sleep(self.options.tick())
     }
 
+    fn sleep_timeouts(&self, count: u32) -> impl Future<Output = ()> + use<M, P> {
+        self.world.time().sleep(count * self.options.election_timeout)
+    }
+
     /// Runs `work` until the node stops. Its error stops the node.
     fn spawn<F: Future<Output = Result<(), Error>> + 'static>(
         self: &Rc<Self>,
@@ -154,7 +174,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
     }
 
     async fn call(&self, address: &str, request: &Request) -> io::Result<(Channel<P>, Response)> {
-        Channel::call(&self.world, address, &self.options.secrets, request).await
+        Channel::call(&self.dialer, address, &self.options.secrets, request).await
     }
 
     /// Reports an error that a retry does not fix, once. Peers that are down or slow are ordinary.

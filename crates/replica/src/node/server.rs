@@ -13,10 +13,13 @@ use samestep_provider_traits::{NetworkProvider, Providers, TcpListener, TimeProv
 
 use super::Node;
 use super::membership::response;
+use crate::consensus::status::Credentials;
 use crate::error::Error;
 use crate::machine::Machine;
-use crate::net::channel::{Channel, MALFORMED, SILENCE_MAX, Stream, invalid};
+use crate::net::channel::{Channel, MALFORMED, SILENCE_MAX, invalid};
+use crate::net::dialer::Stream;
 use crate::net::protocol::{LinkKind, Record, Request, Response};
+use crate::records::decode;
 
 /// The connections that the node has accepted.
 pub(super) struct Connections {
@@ -103,8 +106,8 @@ impl<M: Machine, P: Providers> Node<M, P> {
             accepted.inspect_err(|error| self.warn_of_peer("a caller", error))?;
         let frame = channel.reader.next(time, SILENCE_MAX).await?;
         let end_handshake = || self.connections.handshakes.borrow_mut().remove(&number);
-        let response = match postcard::from_bytes(&frame) {
-            Ok(Request::Watch(id, after)) => match self.connections.watchers.try_acquire(1) {
+        let response = match decode(&frame) {
+            Some(Request::Watch(id, after)) => match self.connections.watchers.try_acquire(1) {
                 Ok(_permit) => {
                     end_handshake();
                     return Ok(self.serve_watch(channel, id, after).await?);
@@ -114,45 +117,56 @@ impl<M: Machine, P: Providers> Node<M, P> {
                     options.id, self.connections.watchers_max
                 )),
             },
-            Ok(Request::Cancel(id)) => response(self.cancel_watch(id).await),
-            Ok(_) if secret >= options.secrets.len() => {
+            Some(Request::Cancel(id)) => response(self.cancel_watch(id).await),
+            Some(_) if secret >= options.secrets.len() => {
                 Response::Refused("this secret allows only watches".into())
             }
-            Ok(Request::Identify) => Response::Identity(self.info()),
-            Ok(Request::Link(hello, kind)) => match self.admit(&hello).await? {
-                Response::Accepted => {
-                    end_handshake();
-                    // No message of an earlier start of the peer may follow those of this one.
-                    let old =
-                        self.connections.links.borrow_mut().insert((hello.from.id, kind), closed.clone());
-                    old.inspect(CancelToken::cancel);
-                    return self.receive_records(channel, hello.from.id).await;
+            Some(Request::Identify) => {
+                // Another founder must see a cluster that this one is about to store.
+                drop(self.joining.lock().await);
+                Response::Identity(Box::new(self.info()))
+            }
+            Some(Request::Link(hello, kind, credentials)) => {
+                match self.admit(&hello, credentials.as_ref()).await? {
+                    Response::Accepted => {
+                        end_handshake();
+                        // No message of an earlier start of the peer may follow those of this one.
+                        let old =
+                            self.connections.links.borrow_mut().insert((hello.from.id, kind), closed.clone());
+                        old.inspect(CancelToken::cancel);
+                        return self.receive_records(channel, hello.from.id, incarnation(credentials)).await;
+                    }
+                    refusal => refusal,
                 }
-                refusal => refusal,
-            },
-            Ok(Request::Snapshot(hello)) => match self.admit(&hello).await? {
-                Response::Accepted => {
-                    end_handshake();
-                    return self.receive_snapshot(channel).await;
+            }
+            Some(Request::Snapshot(hello, credentials)) => {
+                match self.admit(&hello, credentials.as_ref()).await? {
+                    Response::Accepted => {
+                        end_handshake();
+                        return self.receive_snapshot(channel, incarnation(credentials)).await;
+                    }
+                    refusal => refusal,
                 }
-                refusal => refusal,
-            },
-            Ok(Request::Change { cluster }) if Some(cluster) == self.identity.get().cluster => {
+            }
+            Some(Request::Change { cluster }) if Some(cluster) == self.identity.get().cluster => {
                 end_handshake();
                 channel.sender.send_value(&Response::Accepted).await?;
                 let (id, address): (u64, Option<String>) =
                     channel.reader.next_value(time, SILENCE_MAX).await?;
                 return Ok(self.serve_change(channel, id, address.as_deref()).await?);
             }
-            Ok(Request::Change { .. }) => Response::NotLeading { leader: None },
-            Err(_) => {
-                Response::Refused(format!("node {} does not know this request: upgrade it", options.id))
-            }
+            Some(Request::Change { .. }) => Response::NotLeading { leader: None },
+            None => Response::Refused(format!("node {} does not know this request: upgrade it", options.id)),
         };
         Ok(channel.sender.send_value(&response).await?)
     }
 
-    async fn receive_records(&self, mut channel: Channel<P>, peer: u64) -> Result<(), Ended> {
+    async fn receive_records(
+        &self,
+        mut channel: Channel<P>,
+        peer: u64,
+        incarnation: u64,
+    ) -> Result<(), Ended> {
         channel.allow_large_frames();
         channel.sender.send_value(&Response::Accepted).await?;
         loop {
@@ -161,24 +175,37 @@ impl<M: Machine, P: Providers> Node<M, P> {
             if self.was_removed(peer) {
                 return Ok(());
             }
+            self.set_clock(&mut self.core.borrow_mut());
             while let Some(record) = Record::take(&mut frame)? {
                 match record {
                     Record::Status(status) => {
-                        for member in &status.members {
-                            self.announced.borrow_mut().entry(member.id).or_insert_with(|| member.clone());
+                        let members = status.members.clone();
+                        let version = status.applied;
+                        if !self.update(|core| core.handle_status(peer, incarnation, *status)) {
+                            return Ok(());
                         }
-                        self.update(|core| core.handle_status(peer, status));
+                        for member in &members {
+                            self.book.borrow_mut().learn(member, version);
+                        }
                     }
-                    Record::Message(message)
-                        if message.from == peer && message.get_msg_type() != MessageType::MsgSnapshot =>
-                    {
-                        self.update(|core| core.handle_message(message))?;
-                    }
-                    Record::Message(_) => return Err(invalid(MALFORMED).into()),
+                    // The peer connects again, and learns that it is superseded.
+                    Record::Message(_) if !self.core.borrow().is_current(peer, incarnation) => return Ok(()),
+                    Record::Message(message) => match message.get_msg_type() {
+                        // A former leader of release 0.3.0 passes it on, but its sender asks again anyway.
+                        MessageType::MsgReadIndex if message.from != peer => {}
+                        kind if message.from != peer || kind == MessageType::MsgSnapshot => {
+                            return Err(invalid(MALFORMED).into());
+                        }
+                        _ => self.update(|core| core.handle_message(message))?,
+                    },
                 }
             }
         }
     }
+}
+
+fn incarnation(credentials: Option<Credentials>) -> u64 {
+    credentials.map_or_default(|credentials| credentials.process).incarnation
 }
 
 const HANDSHAKES_MAX: usize = 256;

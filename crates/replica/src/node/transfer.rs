@@ -32,7 +32,11 @@ impl<M: Machine, P: Providers> Node<M, P> {
 
     /// Makes the file durable before Raft learns of it. A snapshot has only committed entries, so it is safe to start
     /// from it, even if Raft finds it obsolete.
-    pub(super) async fn receive_snapshot(&self, mut channel: Channel<P>) -> Result<(), Ended> {
+    pub(super) async fn receive_snapshot(
+        &self,
+        mut channel: Channel<P>,
+        incarnation: u64,
+    ) -> Result<(), Ended> {
         let receiving = self.receiving.try_lock().filter(|_| !self.core.borrow().refuses_snapshots());
         let Some(_receiving) = receiving else {
             return Ok(channel.sender.send_value(&Response::Busy).await?);
@@ -50,24 +54,35 @@ impl<M: Machine, P: Providers> Node<M, P> {
             file.write(&block).await?;
         }
         file.finish(&self.directory.snapshot_path(message.get_snapshot().get_metadata().index)).await?;
-        self.update(|core| core.handle_message(message))?;
+        if !self.core.borrow().is_current(message.from, incarnation) {
+            return Err(Ended::Connection);
+        }
+        self.update(|core| {
+            self.set_clock(core);
+            core.handle_message(message)
+        })?;
         Ok(channel.sender.send_value(&Response::Accepted).await?)
     }
 
     /// Ends if the follower takes no block for a long time, for example because its disk hangs.
     async fn send_blocks(&self, message: &Message) -> Result<(), Ended> {
         let time = self.world.time();
-        let (mut channel, _) = self.call_peer(message.to, Request::Snapshot).await??;
+        let mut channel = self.call_peer(message.to, Request::Snapshot).await??;
         channel.allow_pauses(RECEIVER_PAUSE_MAX);
-        let path = self.directory.snapshot_path(message.get_snapshot().get_metadata().index);
-        let mut file = self.directory.read_blocks(path).await?.ok_or(Ended::Connection)?;
+        let index = message.get_snapshot().get_metadata().index;
+        let unreadable = |error: Error| {
+            self.replace_snapshot(index, &error.causes());
+            Ended::Connection
+        };
+        let mut file =
+            self.directory.read_blocks(self.directory.snapshot_path(index)).await.map_err(unreadable)?;
         let mut block = Some(message.write_to_bytes().map_err(io::Error::other)?);
         while let Some(bytes) = block {
             time.timeout(RECEIVER_PAUSE_MAX, channel.sender.send(&bytes.into()))
                 .await
                 .map_err(io::Error::from)??;
             self.core.borrow_mut().handle_block_sent(message.to);
-            block = file.next().await?;
+            block = file.next().await.map_err(unreadable)?;
         }
         time.timeout(RECEIVER_PAUSE_MAX, channel.sender.ping()).await.map_err(io::Error::from)??;
         Ok(channel.reader.next_value::<Response>(time, RECEIVER_PAUSE_MAX).await.map(drop)?)

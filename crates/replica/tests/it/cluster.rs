@@ -1,16 +1,81 @@
 //! A machine that lists its commands, and nodes that share one world.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use samestep_memory_providers::{MemoryProviders, MemoryWorld};
 use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider, TimeProvider};
 use samestep_replica::sans_io::Invariants;
 use samestep_replica::{CallError, Error, Events, Machine, Options, Replica};
 
-pub(crate) type Node = Replica<List, MemoryProviders>;
+pub(crate) type Node = Replica<List, World>;
+
+/// The providers in memory. They collect the warnings, and their wall clock can be wrong.
+#[derive(Clone)]
+pub(crate) struct World {
+    memory: MemoryProviders,
+    pub(crate) clock_lead: Duration,
+    warnings: Rc<RefCell<Vec<String>>>,
+}
+
+impl World {
+    pub(crate) fn has_warned(&self, text: &str) -> bool {
+        self.warnings.borrow().iter().any(|warning| warning.contains(text))
+    }
+}
+
+impl Providers for World {
+    type Time = Self;
+    type Task = <MemoryProviders as Providers>::Task;
+    type Random = <MemoryProviders as Providers>::Random;
+    type Network = <MemoryProviders as Providers>::Network;
+    type Storage = <MemoryProviders as Providers>::Storage;
+
+    fn time(&self) -> &Self {
+        self
+    }
+
+    fn task(&self) -> &Self::Task {
+        self.memory.task()
+    }
+
+    fn random(&self) -> &Self::Random {
+        self.memory.random()
+    }
+
+    fn network(&self) -> &Self::Network {
+        self.memory.network()
+    }
+
+    fn storage(&self) -> &Self::Storage {
+        self.memory.storage()
+    }
+
+    fn warn(&self, _: &str, message: &str) {
+        self.warnings.borrow_mut().push(message.to_owned());
+    }
+}
+
+impl TimeProvider for World {
+    fn now(&self) -> Duration {
+        self.memory.time().now()
+    }
+
+    fn wall_clock(&self) -> SystemTime {
+        self.memory.time().wall_clock() + self.clock_lead
+    }
+
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + use<> {
+        self.memory.time().sleep(duration)
+    }
+
+    fn sleep_until(&self, deadline: Duration) -> impl Future<Output = ()> + use<> {
+        self.memory.time().sleep_until(deadline)
+    }
+}
 
 /// Each command is an event of the topic `all`, and of the topic with its first byte.
 #[derive(Default)]
@@ -38,7 +103,7 @@ impl Machine for List {
 }
 
 pub(crate) struct Cluster {
-    pub(crate) world: MemoryProviders,
+    pub(crate) world: World,
     pub(crate) nodes: BTreeMap<u64, Node>,
     pub(crate) founders: u64,
     configure: fn(Options) -> Options,
@@ -58,8 +123,14 @@ pub(crate) fn run(founders: u64, configure: fn(Options) -> Options, test: impl A
 }
 
 impl Cluster {
-    pub(crate) fn new(world: MemoryProviders, founders: u64, configure: fn(Options) -> Options) -> Self {
+    pub(crate) fn new(memory: MemoryProviders, founders: u64, configure: fn(Options) -> Options) -> Self {
+        let world = World { memory, clock_lead: Duration::ZERO, warnings: Rc::default() };
         Self { world, nodes: BTreeMap::new(), founders, configure, invariants: Invariants::default() }
+    }
+
+    /// Another cluster in the same world, without nodes.
+    pub(crate) fn successor(&self) -> Self {
+        Self::new(self.world.memory.clone(), self.founders, self.configure)
     }
 
     pub(crate) fn options(&self, id: u64) -> Options {
@@ -155,4 +226,4 @@ pub(crate) fn address(id: u64) -> String {
     format!("127.0.0.1:{}", 7000 + id)
 }
 
-pub(crate) const SECRET: &str = "the secret of these tests";
+pub(crate) const SECRET: &str = "the secret of these tests, with 32 bytes";

@@ -3,11 +3,14 @@
 
 mod calls;
 mod cluster;
+mod copies;
 mod follows;
 mod golden;
 mod handles;
 mod machines;
 mod members;
 mod operations;
+mod restores;
 mod snapshots;
+mod upgrades;
 mod watches;

@@ -5,7 +5,7 @@ use std::convert::identity;
 use samestep_provider_traits::{Providers, StorageProvider};
 use samestep_replica::{CallError, Error, Options};
 
-use crate::cluster::{Cluster, address, run};
+use crate::cluster::{address, run};
 
 #[test]
 fn a_cluster_outlives_all_its_founders() {
@@ -134,7 +134,7 @@ fn a_node_of_another_cluster_is_refused() {
             cluster.kill(id).await;
             cluster.erase(id).await;
         }
-        let mut new = Cluster::new(cluster.world.clone(), 2, identity);
+        let mut new = cluster.successor();
         for id in [1, 2] {
             new.start(id).await;
         }
@@ -157,7 +157,7 @@ fn a_member_that_does_not_answer_is_named_and_keeps_its_peers_in_the_cluster() {
         for (result, text) in [
             (node.remove_member(6 - leader - failed).await, "no majority"),
             (node.remove_member(leader).await, "no majority"),
-            (node.add_member(failed, &address(failed)).await, "does not answer"),
+            (node.add_member(failed, &address(failed)).await, "does not respond"),
         ] {
             assert!(
                 matches!(&result, Err(CallError::Invalid(problem)) if problem.contains(text)),

@@ -57,7 +57,7 @@ fn a_cluster_moves_to_new_directories_and_addresses() {
             cluster.nodes.insert(id, cluster.open(options).await.unwrap());
         }
         assert_eq!(cluster.nodes[&2].propose("b").await, Ok(2));
-        cluster.sleep(2000).await;
+        cluster.sleep(3000).await;
         let members = cluster.nodes[&2].metrics().members;
         assert_eq!(
             members.into_iter().map(|member| (member.id, member.address)).collect::<Vec<_>>(),
@@ -68,6 +68,29 @@ fn a_cluster_moves_to_new_directories_and_addresses() {
         let moved = cluster.open(Options::new(3, address(23), SECRET).dir("moved-3")).await.unwrap();
         cluster.nodes[&1].add_member(3, &address(23)).await.unwrap();
         assert_eq!(moved.propose("c").await, Ok(3));
+    });
+}
+
+#[test]
+fn two_members_exchange_their_addresses_and_their_old_options_do_not_return() {
+    run(3, identity, async |cluster| {
+        let exchanged = [(1, address(2)), (2, address(1)), (3, address(3))];
+        let stored = |cluster: &Cluster| {
+            cluster.nodes[&3].metrics().members.into_iter().map(|it| (it.id, it.address)).collect::<Vec<_>>()
+        };
+        for is_stale in [false, true] {
+            cluster.nodes.clear();
+            cluster.sleep(1).await;
+            for (id, listen) in exchanged.clone() {
+                let founders =
+                    if is_stale { [1, 2, 3].map(|id| (id, address(id))) } else { exchanged.clone() };
+                let options = Options::new(id, listen, SECRET).founders(founders).dir(format!("node-{id}"));
+                cluster.nodes.insert(id, cluster.open(options).await.unwrap());
+            }
+            cluster.sleep(10_000).await;
+            assert!(cluster.nodes[&1].propose("a").await.is_ok());
+            assert_eq!(stored(cluster), exchanged);
+        }
     });
 }
 
@@ -85,7 +108,7 @@ fn a_new_cluster_begins_with_a_backup_or_with_a_survivor() {
             let refusal = cluster.open(cluster.options(1).restore_from(source)).await.unwrap_err();
             assert!(refusal.to_string().contains("has a cluster already"), "{refusal}");
             cluster.sleep(1).await;
-            let mut new = Cluster::new(cluster.world.clone(), 3, identity);
+            let mut new = cluster.successor();
             for id in 1..=3 {
                 new.erase(id).await;
                 let options = if id == 2 { new.options(id).restore_from(source) } else { new.options(id) };

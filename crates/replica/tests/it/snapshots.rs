@@ -45,6 +45,52 @@ fn only_a_follower_that_lags_far_needs_a_snapshot() {
 }
 
 #[test]
+fn a_leader_replaces_a_missing_or_corrupt_snapshot_from_memory() {
+    for is_missing in [true, false] {
+        run(
+            3,
+            |options| options.snapshot_bytes(1000),
+            async |cluster| {
+                let follower = cluster.follower().await;
+                cluster.kill(follower).await;
+                cluster.sleep(1000).await;
+                for _ in 0..40 {
+                    cluster.propose("a").await;
+                }
+                cluster.sleep(500).await;
+                let leader = cluster.leader().await;
+                let path =
+                    format!("node-{leader}/snapshot-{:020}", cluster.nodes[&leader].metrics().snapshot_index);
+                if is_missing {
+                    cluster.world.storage().remove(path.as_ref()).await.unwrap();
+                } else {
+                    let mut bytes = cluster.read_file(&path).await;
+                    bytes[60] ^= 1;
+                    cluster.write_file(&path, bytes).await;
+                }
+                cluster.start(follower).await;
+                assert_eq!(cluster.len(follower).await, 40);
+                assert!(
+                    cluster.leader().await == leader && cluster.world.has_warned("writes a new snapshot")
+                );
+            },
+        );
+    }
+}
+
+#[test]
+fn a_node_whose_snapshot_has_vanished_can_restart() {
+    run(1, short_log, async |cluster| {
+        cluster.propose("a").await;
+        cluster.world.storage().remove(format!("node-1/snapshot-{:020}", 1).as_ref()).await.unwrap();
+        cluster.sleep(6000).await;
+        cluster.kill(1).await;
+        cluster.start(1).await;
+        assert_eq!(cluster.len(1).await, 1);
+    });
+}
+
+#[test]
 fn a_part_may_be_longer_than_a_block() {
     run(1, short_log, async |cluster| {
         let command: Vec<u8> = (0..=250).cycle().take(1_100_000).collect();

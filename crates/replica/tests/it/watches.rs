@@ -5,17 +5,16 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use samestep_memory_providers::MemoryProviders;
 use samestep_provider_traits::{Providers, TimeProvider};
 use samestep_replica::{Options, Watch, WatchError};
 
-use crate::cluster::{Cluster, SECRET, address, run};
+use crate::cluster::{Cluster, SECRET, World, address, run};
 
-async fn start(cluster: &Cluster, topic: &str) -> Watch<MemoryProviders> {
+async fn start(cluster: &Cluster, topic: &str) -> Watch<World> {
     Watch::start(cluster.world.clone(), [address(1)], SECRET, topic).await.unwrap()
 }
 
-fn resume(cluster: &Cluster, topic: &str, token: &str) -> Result<Watch<MemoryProviders>, WatchError> {
+fn resume(cluster: &Cluster, topic: &str, token: &str) -> Result<Watch<World>, WatchError> {
     Watch::resume(cluster.world.clone(), [1, 2, 3].map(address), SECRET, topic, token)
 }
 

@@ -83,7 +83,7 @@ pub(crate) fn lone_server(dir: &Path) -> Command {
 
 fn command(dir: &Path, base_port: u16, id: u16, founders: u16) -> Command {
     let secret = dir.join(format!("secret-{id}"));
-    std::fs::write(&secret, "the secret of this test\r\n").unwrap();
+    std::fs::write(&secret, "the secret of this test, with 32 bytes\r\n").unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_replicated-kv"));
     command.arg(dir).arg("--secret-file").arg(secret);
     command.args(["--id", &id.to_string(), "--listen", &address(base_port + id)]);

@@ -2,8 +2,8 @@
 
 use raft::StateRole;
 use raft::eraftpb::MessageType::{
-    MsgAppend, MsgAppendResponse, MsgHeartbeat, MsgHeartbeatResponse, MsgRequestPreVoteResponse,
-    MsgRequestVote, MsgRequestVoteResponse,
+    MsgAppend, MsgAppendResponse, MsgHeartbeat, MsgHeartbeatResponse, MsgReadIndex,
+    MsgRequestPreVoteResponse, MsgRequestVote, MsgRequestVoteResponse,
 };
 use raft::eraftpb::{ConfState, Entry, Message, MessageType, Snapshot};
 use raft::storage::MemStorage;
@@ -142,6 +142,44 @@ fn a_follower_with_forgotten_progress_gets_its_entries_again() {
     let rejection = Message { index: 2, reject: true, reject_hint: 1, ..message(MsgAppendResponse, 2, 2) };
     node.step_append_response(rejection);
     assert_eq!(appends(&mut node, 2)[0].entries[0].index, 2);
+}
+
+#[test]
+fn discarded_responses_count_for_no_commit_no_read_and_no_election() {
+    let mut node = leader();
+    for id in [4, 5] {
+        let mut change = raft::eraftpb::ConfChange { node_id: id, ..Default::default() };
+        change.set_change_type(raft::eraftpb::ConfChangeType::AddNode);
+        node.apply_conf_change(&change);
+    }
+    propose(&mut node, 1, 2);
+    node.read_index(b"read".to_vec());
+    let respond = |node: &mut Node, from| {
+        node.step_append_response(Message { index: 3, ..message(MsgAppendResponse, from, 2) });
+        node.step_heartbeat_response(Message {
+            context: "read".into(),
+            ..message(MsgHeartbeatResponse, from, 2)
+        });
+        (node.committed(), node.0.raft.ready_read_count())
+    };
+    respond(&mut node, 2);
+    node.discard_responses(2);
+    assert_eq!([3, 4].map(|from| respond(&mut node, from)), [(2, 0), (3, 1)]);
+
+    let mut node = follower();
+    node.campaign();
+    node.step(message(MsgRequestPreVoteResponse, 2, 2));
+    node.discard_responses(2);
+    assert_eq!((node.role(), node.term()), (StateRole::Follower, 2));
+}
+
+#[test]
+fn a_follower_does_not_pass_on_a_read_request() {
+    let mut node = follower();
+    node.step(message(MsgHeartbeat, 2, 2));
+    persist(&mut node);
+    node.step_read_request(Message { entries: vec![Entry::default()].into(), ..message(MsgReadIndex, 3, 0) });
+    assert!(persist(&mut node).is_empty());
 }
 
 #[test]

@@ -9,12 +9,12 @@ use samestep_workloads::Fallible;
 use super::connection::{Connection, insist};
 use super::{add_servers, is_working};
 
-/// Faults move the clocks by seconds, so this checks only that short lifetimes end, and that long ones do not.
+/// Faults move all clocks by seconds, and one by hours or years. So this checks only that short lifetimes end, and that long ones do not.
 pub(super) async fn client(node: SimContext) -> Fallible {
     let mut count = 0;
     while is_working(&node) {
         insist(&node, &["SET", &format!("short:{count}"), "x", "PX", "4000"]).await;
-        insist(&node, &["SET", &format!("long:{count}"), "x", "EX", "86400"]).await;
+        insist(&node, &["SET", &format!("long:{count}"), "x", "EX", "1800"]).await;
         node.sleep(Duration::from_secs(3)).await;
         count += 1;
     }

@@ -4,6 +4,7 @@
 
 mod connection;
 mod expiries;
+mod operator;
 mod prefixes;
 
 use std::pin::pin;
@@ -27,7 +28,8 @@ use self::connection::{Connection, insist};
 
 #[test]
 fn the_store_survives_a_datacenter() {
-    let report = search(Check::new(), Chaos::datacenter().with_old_disks());
+    let report =
+        search(Check::new(), Chaos::datacenter().with_old_disks().with_wrong_clock().with_slow_dns());
     let rare = report.assertions_of("samestep-replica");
     assert!(!rare.is_empty() && rare.values().all(|stats| stats.successes > 0), "{rare:?}");
 }
@@ -169,5 +171,5 @@ impl Watcher for Changes {
 
 /// The key under which the operator publishes the id of the node that must end.
 const REMOVED: &str = "removed";
-const SECRET: &str = "the secret of this test";
+const SECRET: &str = "the secret of this test, with 32 bytes";
 const FAULT_SECS: u64 = 20;
