@@ -286,7 +286,7 @@ impl DiskError {
     /// Whether the process or the system had no free file descriptor, so that nothing was attempted. Reads, writes
     /// and syncs of open files never fail this way.
     pub(crate) fn is_out_of_descriptors(&self) -> bool {
-        matches!(self.source.raw_os_error(), Some(ENFILE | EMFILE))
+        is_out_of_descriptors(&self.source)
     }
 
     /// Whether the system refused the operation before it had any effect, for a transient reason.
@@ -294,6 +294,10 @@ impl DiskError {
         let kinds = [io::ErrorKind::PermissionDenied, io::ErrorKind::OutOfMemory, io::ErrorKind::Interrupted];
         self.is_out_of_descriptors() || kinds.contains(&self.source.kind())
     }
+}
+
+pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
 }
 
 /// Size of one write that fills a segment with zeros. Linux sizes the folios of the page cache by the write that

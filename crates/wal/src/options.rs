@@ -64,6 +64,10 @@ pub struct Options {
     /// Which invalid bytes at the end of the log count as a torn write, so that opening drops them. Default:
     /// [`TailModel::Sector`].
     pub tail: TailModel,
+    /// Whether opening accepts an entry of the newest segment whose payload is corrupt, if the entry is proven durable.
+    /// Reads of that entry then fail, as in older segments. Default: `false`, so opening fails. With `true`, a program
+    /// that does not read the entry does not notice the corruption.
+    pub keeps_corrupt_entries: bool,
     /// Whether a background thread fills the file of the next segment with zeros. Default: `false`, in which
     /// case some appends also write up to 1 MiB of zeros. [`AsyncWal`](crate::AsyncWal) ignores this option.
     ///
@@ -91,6 +95,7 @@ impl Default for Options {
             batch_bytes_max: 64 << 20,
             buffer_bytes: 1 << 20,
             tail: TailModel::Sector,
+            keeps_corrupt_entries: false,
             prepares_segments: false,
             slow_sync: None,
         }
@@ -214,6 +219,14 @@ impl Options {
     #[must_use]
     pub fn tail(mut self, tail: TailModel) -> Self {
         self.tail = tail;
+        self
+    }
+
+    /// Sets [`keeps_corrupt_entries`](Self#structfield.keeps_corrupt_entries), whether opening accepts a durable entry
+    /// with a corrupt payload. Default: `false`.
+    #[must_use]
+    pub fn keeps_corrupt_entries(mut self, keeps_corrupt_entries: bool) -> Self {
+        self.keeps_corrupt_entries = keeps_corrupt_entries;
         self
     }
 

@@ -1,13 +1,15 @@
 //! The number of bytes that short reads take from large segments.
 
 use std::ops::Range;
-use std::sync::Barrier;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Barrier};
 use std::{io, thread};
 
-use samestep_wal::{CommitPolicy, Disk, FileName, Index, NewRecord, Op, SegmentId, Wal};
+use samestep_wal::{CommitPolicy, Disk, FileName, Index, NewRecord, Op, SegmentId, SendWal, Wal};
 
 use crate::model::options;
 use crate::support::disk::{Image, SimDisk};
+use crate::support::hooked::Hooked;
 
 const LAST: u64 = 10_000;
 const DEAD: [u8; 8] = [0xFF; 8];
@@ -103,6 +105,59 @@ fn only_the_first_read_of_a_segment_pays_for_its_offsets() {
         read_forty(&wal, 2);
         assert_reads_are_short(&wal, &disk);
     }
+}
+
+#[test]
+fn a_short_read_fetches_exactly_its_frames() {
+    let (wal, disk) = log(|_| {});
+    append(&wal, LAST + 1..LAST + 100);
+    wal.close().unwrap();
+    // A new handle has no groups in memory.
+    let (wal, disk) = open(&disk.image());
+    let reads_of = |read: &dyn Fn()| {
+        disk.take_trace();
+        read();
+        let len = |op: &Op| if let Op::ReadAt { buf, .. } = op { Some(buf.len()) } else { None };
+        disk.take_trace().iter().filter_map(len).collect::<Vec<_>>()
+    };
+    let read = |index| assert_eq!(wal.read(Index::new(index)).unwrap().payload[..], index.to_le_bytes());
+    for index in [2, 512, 513, 6000, LAST, LAST + 7] {
+        read(index);
+        assert_eq!(reads_of(&|| read(index)), [48], "entry {index}");
+        assert_eq!(reads_of(&|| assert_eq!(wal.aux(Index::new(index)).unwrap(), 0)), [40], "entry {index}");
+    }
+    for from in [100, 500, LAST + 1] {
+        let range =
+            || assert_eq!(wal.entries(Index::new(from)..Index::new(from + 90), 1 << 20).unwrap().len(), 90);
+        assert_eq!(reads_of(&range), [90 * 48], "entries from {from}");
+    }
+}
+
+/// The first read of a segment waits until a second read and an append have returned.
+#[test]
+fn a_slow_read_delays_no_other_call() {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let (is_armed, meeting) = (Arc::new(AtomicBool::new(false)), Arc::new(Barrier::new(2)));
+    let (armed, other) = (Arc::clone(&is_armed), Arc::clone(&meeting));
+    let disk = Hooked::new(move |op| {
+        if matches!(op, Op::ReadAt { .. }) && armed.swap(false, Ordering::SeqCst) {
+            other.wait();
+            other.wait();
+        }
+        Ok(())
+    });
+    let (wal, _) =
+        runtime.block_on(SendWal::open_on(disk, options(CommitPolicy::StrictSync, Some(2)))).unwrap();
+    let first = runtime.block_on(wal.append_batch(&["a".into(), "b".into()])).unwrap();
+    is_armed.store(true, Ordering::SeqCst);
+    thread::scope(|scope| {
+        let slow = scope.spawn(|| runtime.block_on(wal.read(first)));
+        meeting.wait();
+        runtime.block_on(wal.append("c")).unwrap();
+        assert_eq!(runtime.block_on(wal.read(Index::new(2))).unwrap().payload, "b");
+        meeting.wait();
+        assert_eq!(slow.join().unwrap().unwrap().payload, "a");
+    });
 }
 
 /// Lets other threads run before each operation.

@@ -55,8 +55,8 @@ fn reads(disk: &SimDisk) -> Vec<(FileName, u64, usize)> {
     disk.take_trace().iter().filter_map(read).collect()
 }
 
-/// With a valid sidecar, a seek to entry 14, the fourth in segment 3, reads one offset from the sidecar and then the
-/// entry.
+/// With a valid sidecar, a seek to entry 14, the fourth in segment 3, reads a page of the sidecar and then the
+/// entry. The next seek finds that page in the cache.
 #[test]
 fn a_seek_reads_the_sidecar_and_not_the_segment_before_it() {
     let (idx, seg) = (FileName::Sidecar(SegmentId::new(3)), FileName::Segment(SegmentId::new(3)));
@@ -65,10 +65,10 @@ fn a_seek_reads_the_sidecar_and_not_the_segment_before_it() {
     let frame = 4096 + 3 * 544;
     let entry = wal.read(index(14)).unwrap();
     assert_eq!(entry.payload, payload(14, 500));
-    assert_eq!(reads(&disk), [(idx, 64 + 3 * 4, 4), (seg, frame, 2 * 544)], "by index");
+    assert_eq!(reads(&disk), [(idx, 64, 5 * 4), (seg, frame, 544)], "by index");
     let mut reader = wal.reader(index(14)).unwrap();
     assert_eq!(reader.next_entry().unwrap().unwrap().index, index(14));
-    assert_eq!(reads(&disk), [(idx, 64 + 3 * 4, 4), (seg, frame, 2 * 544)], "a reader");
+    assert_eq!(reads(&disk), [(seg, frame, 2 * 544)], "a reader");
     // If there are truncations, the sidecar is read and verified completely, because only it shows which entries are
     // live.
     let disk = log(true);
@@ -177,10 +177,10 @@ fn a_range_reads_nothing_after_its_last_entry() {
     for number in 1..=100 {
         wal.append(&payload(number, 500)).unwrap();
     }
-    for segment in ["newest", "sealed"] {
+    for (segment, bytes) in [("newest", 2 * 544), ("sealed", 4096)] {
         disk.take_trace();
         assert_eq!(wal.entries(index(1)..index(3), 2000).unwrap().len(), 2);
-        assert_eq!(reads(&disk), [(FileName::Segment(SegmentId::FIRST), 4096, 4096)], "{segment}");
+        assert_eq!(reads(&disk), [(FileName::Segment(SegmentId::FIRST), 4096, bytes)], "{segment}");
         wal.rotate().unwrap();
     }
 }

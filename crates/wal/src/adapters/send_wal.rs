@@ -8,12 +8,13 @@ use std::sync::{Arc, Mutex};
 use samestep_replay_traits::Index;
 
 use crate::adapters::send_follower::{Changes, SendFollower};
-use crate::adapters::worker::{Call, Worker, lock};
+use crate::adapters::worker::{Call, Pool, Worker, lock};
 use crate::blocking::Wal;
 use crate::blocking::closing::Closing;
 use crate::disk::Disk;
 use crate::disk::std_fs::StdDisk;
 use crate::error::{AppendError, Error, Failure, OpenError, PruneError, ReadError, SyncError};
+use crate::log::range::{Query, only};
 use crate::op::DiskError;
 use crate::options::Options;
 use crate::read::segment_index::StateRecord;
@@ -22,8 +23,8 @@ use crate::recovery::report::RecoveryReport;
 
 /// A handle to an open log for multi-threaded runtimes, such as tokio's. Its futures are `Send`, and none blocks.
 ///
-/// One thread of the log performs the changes, in the order in which their futures are first polled. Another
-/// performs the reads. Each change is durable on return, under every [`CommitPolicy`](crate::CommitPolicy),
+/// One thread of the log performs the changes, in the order in which their futures are first polled. Up to eight
+/// others perform the reads. Each change is durable on return, under every [`CommitPolicy`](crate::CommitPolicy),
 /// and concurrent appends share syncs. If a future is dropped, its change takes effect entirely or not at
 /// all.
 ///
@@ -58,7 +59,7 @@ pub struct SendWal<D: Disk = StdDisk> {
 
 struct Shared {
     writes: Worker,
-    reads: Option<Worker>,
+    reads: Option<Pool>,
     changes: Arc<Changes>,
     /// Owns a handle of the log, so that no caller's thread drops the last one.
     keeper: Mutex<Option<Box<dyn Send>>>,
@@ -106,11 +107,11 @@ impl<D: Disk + Send + 'static> SendWal<D> {
     ///
     /// See [`OpenError`].
     pub async fn open_on(disk: D, options: Options) -> Result<(Self, RecoveryReport), OpenError> {
-        let start = |name| {
-            let no_thread = |source| DiskError { op: "start a thread", file: None, source: Arc::new(source) };
-            Worker::start(name).map_err(|source| OpenError::Disk(no_thread(source)))
+        let no_thread = |source| {
+            OpenError::Disk(DiskError { op: "start a thread", file: None, source: Arc::new(source) })
         };
-        let (writes, reads) = (start("samestep-wal-write")?, start("samestep-wal-read")?);
+        let writes = Worker::start("samestep-wal-write").map_err(no_thread)?;
+        let reads = Pool::start("samestep-wal-read").map_err(no_thread)?;
         // If this future is dropped, the drop of `shared` does not wait for the open either.
         let keeper = Mutex::new(None);
         let shared = Arc::new(Shared { writes, reads: Some(reads), changes: Arc::default(), keeper });
@@ -179,7 +180,30 @@ impl<D: Disk + Send + 'static> SendWal<D> {
     ///
     /// See [`ReadError`].
     pub async fn entries(&self, range: Range<Index>, bytes_max: u64) -> Result<Vec<Entry>, ReadError> {
-        self.read(move |wal| wal.entries_as(range, bytes_max, true)).await?
+        self.query(Query::entries(range, bytes_max)).await
+    }
+
+    /// Reads one entry and verifies it. If its append is in flight, waits until it is durable.
+    ///
+    /// # Errors
+    ///
+    /// See [`ReadError`].
+    pub async fn read(&self, index: Index) -> Result<Entry, ReadError> {
+        self.query(Query::entry(index)).await.map(only)
+    }
+
+    /// Returns the `aux` of an entry without reading its payload, like [`Wal::aux`].
+    ///
+    /// # Errors
+    ///
+    /// See [`ReadError`].
+    pub async fn aux(&self, index: Index) -> Result<u64, ReadError> {
+        Ok(only(self.query(Query::header(index)).await?).aux)
+    }
+
+    /// The size of the log's files in bytes. See [`Wal::disk_bytes`].
+    pub fn disk_bytes(&self) -> u64 {
+        self.wal.disk_bytes()
     }
 
     /// Returns a follower of the durable entries that begins at `from`, or at the oldest entry if `from` is 0.
@@ -249,12 +273,17 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         })
     }
 
-    pub(super) fn read<T: Send + 'static>(
+    async fn query(&self, query: Query) -> Result<Vec<Entry>, ReadError> {
+        self.on_reader(move |wal| wal.query(query, true)).await?
+    }
+
+    /// Runs `call` on a thread that performs reads.
+    pub(super) fn on_reader<T: Send + 'static>(
         &self,
         call: impl FnOnce(&Wal<D>) -> T + Send + 'static,
     ) -> Call<T> {
         let wal = Arc::clone(&self.wal);
-        self.shared.reads.as_ref().expect("only `drop` takes the thread").call(move || call(&wal))
+        self.shared.reads.as_ref().expect("only `drop` takes the threads").call(move || call(&wal))
     }
 
     pub(super) fn parts(&self) -> (&Wal<D>, &Changes) {

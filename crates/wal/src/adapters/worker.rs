@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::panic::{self, AssertUnwindSafe};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak, mpsc};
 use std::task::{Context, Poll, Waker, ready};
 use std::{io, thread};
 
@@ -17,6 +17,22 @@ use crate::error::Failure;
 pub(super) struct Worker {
     running: Option<(mpsc::Sender<Message>, Thread)>,
     owner: OwnerProcess,
+}
+
+/// Threads for calls that need no order. A further thread starts when all are busy.
+#[derive(Debug)]
+pub(super) struct Pool {
+    name: &'static str,
+    first: Member,
+    /// `None` if the thread could not be started.
+    further: [OnceLock<Option<Member>>; POOL_THREADS_MAX - 1],
+}
+
+#[derive(Debug)]
+struct Member {
+    worker: Worker,
+    /// Each unfinished call owns a clone.
+    load: Arc<()>,
 }
 
 enum Message {
@@ -77,6 +93,45 @@ impl Worker {
     }
 }
 
+impl Pool {
+    pub(super) fn start(name: &'static str) -> io::Result<Self> {
+        Ok(Self { name, first: Member::start(name)?, further: Default::default() })
+    }
+
+    pub(super) fn call<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Call<T> {
+        let member = self.least_busy();
+        let load = Arc::clone(&member.load);
+        member.worker.call(move || {
+            let output = work();
+            drop(load);
+            output
+        })
+    }
+
+    fn least_busy(&self) -> &Member {
+        let mut least = &self.first;
+        for slot in &self.further {
+            // A forked child must not start a thread.
+            if least.calls() == 0 || !least.worker.owner.is_current() {
+                break;
+            }
+            let Some(member) = slot.get_or_init(|| Member::start(self.name).ok()) else { break };
+            least = std::cmp::min_by_key(least, member, |member| member.calls());
+        }
+        least
+    }
+}
+
+impl Member {
+    fn start(name: &str) -> io::Result<Self> {
+        Ok(Self { worker: Worker::start(name)?, load: Arc::default() })
+    }
+
+    fn calls(&self) -> usize {
+        Arc::strong_count(&self.load) - 1
+    }
+}
+
 impl Drop for Worker {
     fn drop(&mut self) {
         let Some((sender, thread)) = self.running.take() else { return };
@@ -123,3 +178,5 @@ impl<T> Future for Call<T> {
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+const POOL_THREADS_MAX: usize = 8;

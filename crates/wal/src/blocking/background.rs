@@ -5,28 +5,22 @@
 //! [`Ticket`](crate::Ticket) is first awaited as a future. When the log is closed or its last handle is dropped, the
 //! thread is stopped and joined.
 
-use std::sync::{Arc, PoisonError, TryLockError};
+use std::sync::{Arc, PoisonError};
 use std::{io, mem};
 
 use crate::blocking::closing::Closing;
 use crate::blocking::group_commit::Shared;
+use crate::blocking::preallocate;
 use crate::blocking::sync::{Mutex, Thread};
-use crate::blocking::{preallocate, reads};
 use crate::disk::Disk;
-use crate::error::ReadError;
-use crate::id::SegmentId;
 use crate::log::Log;
-use crate::op::{FileName, Op};
 use crate::options::CommitPolicy;
-use crate::read::segment_index::SegmentIndex;
-use crate::read::span::Span;
 
 /// The state that all handles own together. The background thread does not own it, so dropping the last handle ends
 /// the thread.
 #[derive(Debug)]
 pub(crate) struct WalInner<D: Disk> {
     pub(crate) shared: Arc<Shared<D>>,
-    pub(crate) reads: Mutex<ReadSide<D>>,
     /// Performs no operations, so [`Self::new_disk`] never waits for one.
     idle_disk: Mutex<D>,
     /// Held by the call that removes pruned files, and by a close.
@@ -37,24 +31,12 @@ pub(crate) struct WalInner<D: Disk> {
     closes_in_background: bool,
 }
 
-/// Separate file descriptors for reading, so that a read never waits for a sync.
-#[derive(Debug)]
-pub(crate) struct ReadSide<D> {
-    pub(crate) disk: D,
-    /// The newest segment, if it is open here.
-    pub(crate) active: Option<SegmentId>,
-    /// The index of the last sealed segment from which an entry was read by index.
-    pub(crate) cached: Option<(SegmentId, Arc<SegmentIndex>)>,
-}
-
 impl<D: Disk> WalInner<D> {
     pub(crate) fn new(log: Log, disk: D) -> Self {
-        let reads = ReadSide { disk: disk.reader(), active: None, cached: None };
         let idle_disk = Mutex::new(disk.reader());
         let shared = Arc::new(Shared::new(log, disk));
         Self {
             shared,
-            reads: Mutex::new(reads),
             idle_disk,
             removals: Mutex::new(()),
             thread: Mutex::new(None),
@@ -66,15 +48,6 @@ impl<D: Disk> WalInner<D> {
     /// Returns another handle to the log's directory.
     pub(crate) fn new_disk(&self) -> D {
         self.idle_disk.lock().unwrap_or_else(PoisonError::into_inner).reader()
-    }
-
-    /// Closes the segment that reads keep open, after a prune. A read in progress does that itself.
-    pub(crate) fn close_read_segment(&self) {
-        match self.reads.try_lock() {
-            Ok(mut side) => side.close_segment(),
-            Err(TryLockError::Poisoned(side)) => side.into_inner().close_segment(),
-            Err(TryLockError::WouldBlock) => {}
-        }
     }
 
     /// Stops and joins the log's own threads, if any.
@@ -89,29 +62,6 @@ impl<D: Disk> WalInner<D> {
                 thread.join();
             }
         }
-    }
-}
-
-impl<D: Disk> ReadSide<D> {
-    /// Closes the open segment, if any. The descriptor would keep the space of a pruned file.
-    fn close_segment(&mut self) {
-        if let Some(old) = self.active.take() {
-            let _closed = self.disk.perform(&mut Op::Close { file: FileName::Segment(old) });
-        }
-    }
-
-    /// Opens the newest segment if the read is from it, and closes the previous newest one.
-    pub(crate) fn follow(&mut self, span: &Span, active: SegmentId) -> Result<(), ReadError> {
-        if self.active != Some(active) {
-            self.close_segment();
-        }
-        if span.segment.id == active && self.active.is_none() {
-            let mut op = Op::Open { file: FileName::Segment(active) };
-            let outcome = reads::read(Some(span), &mut self.disk, &mut op);
-            outcome.map_err(|error| span.explain(&op, error))?;
-            self.active = Some(active);
-        }
-        Ok(())
     }
 }
 

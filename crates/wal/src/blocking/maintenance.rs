@@ -5,7 +5,6 @@ use std::sync::PoisonError;
 use samestep_replay_traits::Index;
 
 use crate::blocking::Wal;
-use crate::blocking::background::ReadSide;
 use crate::blocking::group_commit::{Exclusive, Led, Shared, WalState};
 use crate::blocking::sync::MutexGuard;
 use crate::disk::Disk;
@@ -72,11 +71,8 @@ impl<D: Disk> Wal<D> {
         let _removals = self.lock_removals()?;
         let mut prune = Procedure::prune(index);
         loop {
-            // The descriptor would keep the file in use.
-            self.inner.close_read_segment();
             let result = self
                 .run_and_release(self.inner.shared.acquire_exclusive(Exclusive::KeepsIndices), &mut prune);
-            self.inner.close_read_segment();
             if !prune.repeats_after(&result) {
                 return Ok(result?);
             }
@@ -135,9 +131,6 @@ impl<D: Disk> Wal<D> {
         if matches!(result, Err(Failure::Closed)) {
             return Err(SyncError::Closed);
         }
-        let mut side = self.reads();
-        *side = ReadSide { disk: side.disk.reader(), active: None, cached: None };
-        drop(side);
         self.with_losses(result)
     }
 
@@ -190,7 +183,6 @@ impl<D: Disk> Wal<D> {
             return (state, result);
         }
         drop(shared.release(state));
-        self.inner.close_read_segment();
         let mut disk = self.inner.new_disk();
         let is_gone = |file: &&FileName| match disk.perform(&mut Op::Remove { file: **file }) {
             Ok(_) => true,

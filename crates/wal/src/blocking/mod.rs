@@ -3,13 +3,12 @@
 use std::fmt;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use samestep_replay_traits::Index;
 
-use crate::blocking::background::{ReadSide, WalInner};
+use crate::blocking::background::WalInner;
 use crate::blocking::group_commit::LossCursor;
-use crate::blocking::sync::MutexGuard;
 use crate::blocking::ticket::Ticket;
 use crate::blocking::truncation_chain::TruncationChain;
 use crate::disk::Disk;
@@ -355,6 +354,12 @@ impl<D: Disk> Wal<D> {
         self.inner.shared.inspect().log.segment_count()
     }
 
+    /// The size of the log's files in bytes, including preallocated space and files that are kept for recycling. The
+    /// call does no I/O, so it omits the bytes that a recovery has kept for diagnosis.
+    pub fn disk_bytes(&self) -> u64 {
+        self.inner.shared.inspect().log.disk_bytes()
+    }
+
     /// Identity of the log.
     pub fn log_id(&self) -> LogId {
         self.inner.shared.inspect().log.log_id()
@@ -460,10 +465,6 @@ impl<D: Disk> Wal<D> {
 
     fn is_durable_on_return(&self) -> bool {
         self.inner.shared.policy.is_durable_on_return()
-    }
-
-    fn reads(&self) -> MutexGuard<'_, ReadSide<D>> {
-        self.inner.reads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

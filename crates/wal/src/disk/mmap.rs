@@ -1,4 +1,4 @@
-//! Maps sealed segments into memory.
+//! Maps sealed segments into memory, and huge pages for direct writes.
 //!
 //! A map always shows the current content of the file. But the compiler assumes that the target bytes of a reference
 //! are constant, and access to a page that no longer exists kills the process. This module can prevent neither. So the
@@ -7,13 +7,15 @@
 use std::collections::BTreeMap;
 use std::fs::{File, Permissions};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::PermissionsExt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use memmap2::{Mmap, MmapOptions};
+use memmap2::{Mmap, MmapMut, MmapOptions};
+use samestep_provider_traits::IoBuf;
 
-use crate::format::to_u64;
+use crate::format::{HUGE_PAGE_BYTES, to_u64};
 use crate::id::SegmentId;
 
 /// Maps the first `end` bytes of a sealed segment's file, and makes the file read-only.
@@ -41,6 +43,42 @@ pub(crate) fn advise_huge_pages(memory: &mut [u8]) {
     };
     #[cfg(not(all(target_os = "linux", not(miri))))]
     let _ = memory;
+}
+
+/// A buffer in one huge page, if the kernel grants that. The allocator's memory may be in small pages already, and would
+/// not return to the kernel.
+#[derive(Debug)]
+pub(super) struct HugePage {
+    /// Twice as large as the page, so that a part is aligned. The rest is never touched.
+    map: MmapMut,
+    content: Range<usize>,
+}
+
+impl HugePage {
+    pub(super) fn new() -> io::Result<Self> {
+        let mut map = MmapMut::map_anon(2 * HUGE_PAGE_BYTES)?;
+        // If the map is aligned, its second half is as good as the first.
+        let start = HUGE_PAGE_BYTES - map.as_ptr().addr() % HUGE_PAGE_BYTES;
+        advise_huge_pages(&mut map[start..start + HUGE_PAGE_BYTES]);
+        Ok(Self { map, content: start..start })
+    }
+
+    /// Replaces the content by `bytes`, which must fit in the page.
+    pub(super) fn fill(&mut self, bytes: &[u8]) {
+        self.content.end = self.content.start + bytes.len();
+        self.map[self.content.clone()].copy_from_slice(bytes);
+    }
+}
+
+// SAFETY: the map is private, initialised and owned by the value. It does not move, and changes only through `&mut self`.
+unsafe impl IoBuf for HugePage {
+    fn stable_ptr(&self) -> *const u8 {
+        self.map[self.content.clone()].as_ptr()
+    }
+
+    fn bytes_init(&self) -> usize {
+        self.content.len()
+    }
 }
 
 /// The mapped segments of one log.

@@ -6,12 +6,14 @@ pub(crate) mod directory;
 mod fcntl;
 #[expect(unsafe_code, reason = "only the kernel and the C library know when the process forks or exits")]
 pub(crate) mod fork_mark;
+mod huge_page;
 mod links;
 #[expect(unsafe_code, reason = "only the caller can ensure that mapped files do not change")]
 pub(crate) mod mmap;
 pub(crate) mod owner;
 pub(crate) mod provider;
 pub(crate) mod read_only;
+mod recent_files;
 mod shared_files;
 pub(crate) mod std_fs;
 #[cfg(test)]

@@ -11,8 +11,10 @@ use samestep_provider_traits::{File, IoBufMut, Metadata, NewEntry, OpenOptions, 
 
 use crate::disk::blocks::{Direct, check_unused};
 use crate::disk::directory::{PRIVATE_MODE, is_contended};
+use crate::disk::huge_page::BounceBuffer;
 use crate::disk::links::NameCheck;
 use crate::disk::owner::OwnerProcess;
+use crate::disk::recent_files::{lacks_descriptor, outdated_by};
 use crate::disk::shared_files::{SharedFile, SharedFiles};
 use crate::error::Failure;
 use crate::op::{DiskError, FileName, Op};
@@ -38,6 +40,7 @@ pub(crate) struct ProviderDisk<S: StorageProvider> {
     may_create: bool,
     /// The provider has no direct I/O here.
     refuses_direct: bool,
+    bounce: BounceBuffer,
 }
 
 struct Handle<F> {
@@ -71,6 +74,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
             is_read_only: false,
             may_create: false,
             refuses_direct: false,
+            bounce: BounceBuffer::default(),
         }
     }
 
@@ -155,7 +159,13 @@ impl<S: StorageProvider> ProviderDisk<S> {
                 Err(error) => (Op::List { names: Vec::new() }, Err(error)),
             },
             op => {
-                let outcome = self.perform_without_buffer(&op).await;
+                let mut outcome = self.perform_without_buffer(&op).await;
+                if lacks_descriptor(&op, &outcome) && !self.shared.recent.borrow_mut().clear().is_empty() {
+                    outcome = self.perform_without_buffer(&op).await;
+                }
+                if let Some(file) = outdated_by(&op, self.is_reader) {
+                    self.shared.evict(file);
+                }
                 (op, outcome)
             }
         };
@@ -191,19 +201,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
             }
             Op::SyncDir => self.sync_dir(&self.dir).await.map(|()| 0),
             Op::Lock => self.lock().await.map(|()| 0),
-            Op::Open { file } if self.is_reader => {
-                let open = || open_file(self.storage.clone(), self.path(*file), OpenOptions::read_only());
-                let shared = self.shared.join(*file, || {
-                    let opened = open();
-                    async { opened.await.map(|(handle, found)| (handle, found.len)) }
-                });
-                let (handle, len) = shared.opened().await?;
-                self.files.insert(
-                    *file,
-                    Handle { file: handle, role: Role::Shared(shared), direct: Direct::Refused },
-                );
-                Ok(len)
-            }
+            Op::Open { file } if self.is_reader => self.open_shared(*file).await,
             Op::Open { file } if self.is_read_only => self.open(*file, OpenOptions::read_only()).await,
             Op::Open { file } => match self.open(*file, OpenOptions::read_write()).await {
                 // Mapped segments have read-only files.
@@ -285,11 +283,15 @@ impl<S: StorageProvider> ProviderDisk<S> {
             // Some network file systems cannot lock directories. There, only `LOCK` protects the log.
             outcome => self.locks.extend(outcome.ok().flatten()),
         }
+        self.shared.recent.borrow_mut().set_enabled(true);
         Ok(())
     }
 
     /// Releases the locks. The next open waits for changes in flight only if one of them may belong to this log.
     fn unlock(&mut self) {
+        if !self.is_reader {
+            let _closed = self.shared.recent.borrow_mut().set_enabled(false);
+        }
         for lock in self.locks.drain(..) {
             if self.unfinished == 0 {
                 self.storage.unlock(lock);
@@ -327,6 +329,25 @@ impl<S: StorageProvider> ProviderDisk<S> {
         // recognizes a short read by the outcome.
         buf.resize(wanted, 0);
         (buf, outcome)
+    }
+
+    /// Opens `file` for a reader, unless it is open already, and returns its length.
+    async fn open_shared(&mut self, file: FileName) -> io::Result<u64> {
+        let generation = self.shared.recent.borrow().generation();
+        let recent = self.shared.recent.borrow_mut().get(file);
+        let is_recent = recent.is_some();
+        let shared = recent.unwrap_or_else(|| {
+            self.shared.join(file, || {
+                let opened = open_file(self.storage.clone(), self.path(file), OpenOptions::read_only());
+                async { opened.await.map(|(handle, found)| (handle, found.len)) }
+            })
+        });
+        let (handle, len) = shared.opened().await?;
+        if !is_recent {
+            let _evicted = self.shared.recent.borrow_mut().insert(file, Rc::clone(&shared), generation);
+        }
+        self.files.insert(file, Handle { file: handle, role: Role::Shared(shared), direct: Direct::Refused });
+        Ok(len)
     }
 
     /// Opens `file` for the log itself, and returns its length.

@@ -9,10 +9,14 @@ use std::rc::{Rc, Weak};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker, ready};
 
+use crate::disk::recent_files::RecentFiles;
 use crate::op::FileName;
 
 /// The files that some reader has open, or is opening.
-pub(super) struct SharedFiles<F>(RefCell<BTreeMap<FileName, Weak<SharedFile<F>>>>);
+pub(super) struct SharedFiles<F> {
+    files: RefCell<BTreeMap<FileName, Weak<SharedFile<F>>>>,
+    pub(super) recent: RefCell<RecentFiles<Rc<SharedFile<F>>>>,
+}
 
 /// A file and its length. Each reader that waits for the open drives it, so none depends on a poll of another one.
 pub(super) struct SharedFile<F> {
@@ -32,7 +36,13 @@ struct Waiters(Mutex<Vec<Waker>>);
 
 impl<F: Clone> SharedFiles<F> {
     pub(super) fn new() -> Self {
-        Self(RefCell::default())
+        Self { files: RefCell::default(), recent: RefCell::default() }
+    }
+
+    /// Makes later readers open `file` again. Present readers keep their descriptor.
+    pub(super) fn evict(&self, file: FileName) {
+        self.files.borrow_mut().remove(&file);
+        let _closed = self.recent.borrow_mut().evict(file);
     }
 
     /// Returns the entry of `file`. If there is none, or its open has failed, the new entry uses `open`.
@@ -40,7 +50,7 @@ impl<F: Clone> SharedFiles<F> {
     where
         O: Future<Output = io::Result<(F, u64)>> + 'static,
     {
-        let mut files = self.0.borrow_mut();
+        let mut files = self.files.borrow_mut();
         let known = files.get(&file).and_then(Weak::upgrade);
         known.filter(|known| !matches!(*known.state.borrow(), State::Done(Err(_)))).unwrap_or_else(|| {
             let state = RefCell::new(State::Opening(Box::pin(open())));

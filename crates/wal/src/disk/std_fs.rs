@@ -7,20 +7,27 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Component, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
+use samestep_provider_traits::IoBuf;
 
 use crate::disk::Disk;
 use crate::disk::blocks::{Direct, parts};
 use crate::disk::directory::{Directory, DirectoryLock, LazyDirectory, create_private_with_parents};
+use crate::disk::huge_page::BounceBuffer;
 use crate::disk::links::{self, NameCheck};
 use crate::disk::mmap::Maps;
+use crate::disk::owner::OwnerProcess;
+use crate::disk::recent_files::{RecentFiles, is_kept, lacks_descriptor, outdated_by};
 use crate::format::{BLOCK_BYTES, HeaderRead, SegmentHeader, to_usize};
 use crate::id::{LogId, SegmentId};
 use crate::op::{FileName, Op, ZERO_WRITE_BYTES};
 
 mod blocks;
+mod prefetch;
+
+use prefetch::Prefetch;
 
 /// A [`Disk`] for one directory of a file system. Unix only.
 ///
@@ -36,7 +43,7 @@ mod blocks;
 #[derive(Debug)]
 pub struct StdDisk {
     directory: LazyDirectory,
-    lock: Option<DirectoryLock>,
+    lock: Option<(DirectoryLock, OwnerProcess)>,
     files: BTreeMap<FileName, Handle>,
     shared: Arc<Shared>,
     /// [`Disk::reader`] has created this handle.
@@ -45,14 +52,40 @@ pub struct StdDisk {
     created: usize,
     /// The log may be created, so the directory may be empty.
     may_create: bool,
+    bounce: BounceBuffer,
 }
 
 /// The state that a handle shares with its readers.
 #[derive(Debug, Default)]
 struct Shared {
     maps: Maps,
+    readers: Mutex<ReadFiles>,
+}
+
+#[derive(Debug, Default)]
+struct ReadFiles {
     /// The segments that readers have open. All readers of a segment use one descriptor.
-    segments: Mutex<BTreeMap<SegmentId, Weak<File>>>,
+    segments: BTreeMap<SegmentId, Weak<File>>,
+    recent: RecentFiles<ReadFile>,
+}
+
+#[derive(Clone, Debug)]
+struct ReadFile {
+    file: Arc<File>,
+    /// The length when the file was opened.
+    len: u64,
+    prefetch: Arc<Prefetch>,
+}
+
+impl Shared {
+    fn readers(&self) -> MutexGuard<'_, ReadFiles> {
+        self.readers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Stops keeping `file` open for later readers. The last close of a removed file is slow, so it needs no lock.
+    fn evict(&self, file: FileName) {
+        let _closed = self.readers().recent.evict(file);
+    }
 }
 
 #[derive(Debug)]
@@ -63,14 +96,21 @@ struct Handle {
     name: Option<(CString, NameCheck)>,
     /// With the descriptor, whether its writes include their sync.
     direct: Direct<(File, bool)>,
+    /// Only for a file that readers share.
+    prefetch: Option<Arc<Prefetch>>,
 }
 
 impl Handle {
+    fn unchecked(file: Arc<File>, is_writable: bool, prefetch: Option<Arc<Prefetch>>) -> Self {
+        Self { file, is_writable, name: None, direct: Direct::Refused, prefetch }
+    }
+
     /// A handle to `file`, which was just opened as `name`. Each sync checks that name.
     fn checked(directory: &Directory, name: String, file: File, is_writable: bool) -> io::Result<Self> {
         let name = CString::new(name)?;
         let check = NameCheck::new(&links::fstat(&file)?, &links::look_up(directory, &name));
-        Ok(Self { file: Arc::new(file), is_writable, name: Some((name, check)), direct: Direct::Untried })
+        let name = Some((name, check));
+        Ok(Self { file: Arc::new(file), is_writable, name, direct: Direct::Untried, prefetch: None })
     }
 
     /// Fails if the file was removed, moved away, replaced or truncated.
@@ -100,6 +140,7 @@ impl StdDisk {
             is_reader,
             created: 0,
             may_create: false,
+            bounce: BounceBuffer::default(),
         }
     }
 
@@ -110,7 +151,7 @@ impl StdDisk {
 
     /// Opens a segment like a reader, so that it is not recycled while the result exists.
     pub(crate) fn open_to_map(&mut self, id: SegmentId) -> io::Result<Arc<File>> {
-        self.open_shared(id)?;
+        self.open_shared(FileName::Segment(id))?;
         Ok(self.files.remove(&FileName::Segment(id)).expect("the segment must be open").file)
     }
 
@@ -170,14 +211,22 @@ impl StdDisk {
         }
         let lock = DirectoryLock::take(directory, &FileName::Lock.to_string())?;
         directory.check_writable()?;
-        self.lock = Some(lock);
+        self.lock = Some((lock, OwnerProcess::current()));
+        self.shared.readers().recent.set_enabled(true);
         Ok(0)
+    }
+
+    fn unlock(&mut self) {
+        // In a forked child, a thread that no longer exists may hold the mutex.
+        if self.lock.take().is_some_and(|(_, owner)| owner.is_current()) {
+            let _closed = self.shared.readers().recent.set_enabled(false);
+        }
     }
 
     /// Opens a file for reading and writing. If the file is read-only, as mapped segments are, opens it for reading.
     fn open(&mut self, file: FileName) -> io::Result<u64> {
-        if let (FileName::Segment(id), true) = (file, self.is_reader && self.lock.is_none()) {
-            return self.open_shared(id);
+        if is_kept(file) && self.is_reader && self.lock.is_none() {
+            return self.open_shared(file);
         }
         let (directory, name) = (self.directory.get()?, file.to_string());
         let (opened, is_writable) = match directory.open_file(&name, true) {
@@ -193,33 +242,42 @@ impl StdDisk {
             let handle = Handle::checked(directory, name, opened, is_writable)?;
             (handle.name.as_ref().map_or(0, |(_, check)| check.len_min), handle)
         } else {
-            (
-                opened.metadata()?.len(),
-                Handle { file: Arc::new(opened), is_writable, name: None, direct: Direct::Refused },
-            )
+            (opened.metadata()?.len(), Handle::unchecked(Arc::new(opened), is_writable, None))
         };
         self.files.insert(file, handle);
         Ok(len)
     }
 
-    /// Opens a segment for a reader, unless another reader has it open.
-    fn open_shared(&mut self, id: SegmentId) -> io::Result<u64> {
-        let mut segments = self.shared.segments.lock().unwrap_or_else(PoisonError::into_inner);
-        let file = if let Some(file) = segments.get(&id).and_then(Weak::upgrade) {
-            file
-        } else {
-            let file = Arc::new(self.directory.get()?.open_file(&FileName::Segment(id).to_string(), false)?);
-            segments.retain(|_, file| file.strong_count() > 0);
-            segments.insert(id, Arc::downgrade(&file));
-            file
-        };
-        drop(segments);
-        let len = links::len(&file)?;
-        self.files.insert(
-            FileName::Segment(id),
-            Handle { file, is_writable: false, name: None, direct: Direct::Refused },
-        );
+    /// Opens a segment or a sidecar for a reader, unless it is open already.
+    fn open_shared(&mut self, name: FileName) -> io::Result<u64> {
+        let recent = self.shared.readers().recent.get(name);
+        let ReadFile { file, len, prefetch } = recent.map_or_else(|| self.open_and_keep(name), Ok)?;
+        self.files.insert(name, Handle::unchecked(file, false, Some(prefetch)));
         Ok(len)
+    }
+
+    /// Holds no lock during a system call, so that other readers do not wait.
+    fn open_and_keep(&mut self, name: FileName) -> io::Result<ReadFile> {
+        let segment = if let FileName::Segment(id) = name { Some(id) } else { None };
+        let find = |readers: &ReadFiles| readers.segments.get(&segment?)?.upgrade();
+        let readers = self.shared.readers();
+        let generation = readers.recent.generation();
+        // The segment may be removed by now, so only a new descriptor may be kept.
+        if let Some(file) = find(&readers) {
+            drop(readers);
+            return links::len(&file).map(|len| ReadFile { file, len, prefetch: Arc::default() });
+        }
+        drop(readers);
+        let opened = Arc::new(self.directory.get()?.open_file(&name.to_string(), false)?);
+        let len = links::len(&opened)?;
+        let mut readers = self.shared.readers();
+        let file = find(&readers).unwrap_or_else(|| Arc::clone(&opened));
+        readers.segments.retain(|_, file| file.strong_count() > 0);
+        readers.segments.extend(segment.map(|id| (id, Arc::downgrade(&file))));
+        let file = ReadFile { file, len, prefetch: Arc::default() };
+        let _evicted = readers.recent.insert(name, file.clone(), generation);
+        drop(readers);
+        Ok(file)
     }
 
     /// Creates a file and replaces an existing one. But it never replaces a segment with a valid header, because only
@@ -240,9 +298,10 @@ impl StdDisk {
         Ok(0)
     }
 
-    fn read_at(&self, file: FileName, offset: u64, buf: &mut [u8]) -> io::Result<u64> {
-        let file = self.file(file)?;
-        if buf.len() >= HOLE_BYTES && is_hole(file, offset, buf.len()) {
+    fn read_at(&self, name: FileName, offset: u64, buf: &mut [u8]) -> io::Result<u64> {
+        let file = self.file(name)?;
+        // A reader asks only for frames, which are written.
+        if !self.is_reader && buf.len() >= HOLE_BYTES && is_hole(file, offset, buf.len()) {
             buf.fill(0);
             return Ok(buf.len() as u64);
         }
@@ -254,6 +313,9 @@ impl StdDisk {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
+        }
+        if let Some(prefetch) = self.files[&name].prefetch.as_ref().filter(|_| read < RANDOM_READ_BYTES) {
+            prefetch.handle_read(file, offset + read as u64);
         }
         Ok(read as u64)
     }
@@ -276,10 +338,8 @@ impl StdDisk {
         self.file_to_write(file)?.sync_data()?;
         self.files[&file].verify_name(self.directory.get()?)
     }
-}
 
-impl Disk for StdDisk {
-    fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
+    fn perform_once(&mut self, op: &mut Op) -> io::Result<u64> {
         match op {
             Op::CreateDir => self.create_dir(),
             Op::SyncParent => self.sync_parent(),
@@ -308,7 +368,11 @@ impl Disk for StdDisk {
                 Ok(*len)
             }
             Op::WriteBlocks { file, offset, buf, start } => {
-                self.write_blocks(*file, *offset, &buf[*start..]).map(|()| 0)
+                let page = self.bounce.fill(buf, *start);
+                let written =
+                    self.write_blocks(*file, *offset, page.as_ref().map_or(&buf[*start..], IoBuf::as_bytes));
+                self.bounce.put_back(page);
+                written.map(|()| 0)
             }
             Op::FillZeros { file, offset, len } => {
                 self.fill_zeros(*file, *offset..*offset + *len).map(|()| 0)
@@ -327,7 +391,7 @@ impl Disk for StdDisk {
                 self.directory.get()?.remove(&file.to_string()).map(|()| 0)
             }
             Op::Close { file: FileName::Lock } => {
-                self.lock = None;
+                self.unlock();
                 Ok(0)
             }
             Op::Close { file } => {
@@ -335,6 +399,25 @@ impl Disk for StdDisk {
                 Ok(0)
             }
         }
+    }
+}
+
+impl Drop for StdDisk {
+    fn drop(&mut self) {
+        self.unlock();
+    }
+}
+
+impl Disk for StdDisk {
+    fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
+        let mut outcome = self.perform_once(op);
+        if lacks_descriptor(op, &outcome) && !self.shared.readers().recent.clear().is_empty() {
+            outcome = self.perform_once(op);
+        }
+        if let Some(file) = outdated_by(op, self.is_reader) {
+            self.shared.evict(file);
+        }
+        outcome
     }
 
     fn reader(&self) -> Self {
@@ -406,3 +489,5 @@ impl LogId {
 
 /// Minimum size in bytes of a read that first checks for a hole.
 const HOLE_BYTES: usize = 64 << 10;
+/// A read of fewer bytes counts as a random read.
+const RANDOM_READ_BYTES: usize = 64 << 10;

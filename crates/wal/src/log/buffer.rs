@@ -1,7 +1,7 @@
 //! The write buffer, and the encoding of frames into it.
 
 use crate::format::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameKey, Kind, TRAILER_BYTES};
-use crate::format::{ALIGN, BLOCK_BYTES, BLOCK_END, to_u64, to_usize};
+use crate::format::{ALIGN, BLOCK_BYTES, BLOCK_END, HUGE_PAGE_BYTES, to_u64, to_usize};
 use crate::log::Active;
 
 /// A double buffer: one group of frames fills while the one before it is written.
@@ -246,6 +246,5 @@ pub(super) fn distance(bytes: u64) -> u32 {
 
 /// Room for the trailer of a group, and for the zeros up to the end of its block.
 const AFTER_FRAMES_BYTES: usize = TRAILER_BYTES + BLOCK_BYTES;
-const HUGE_PAGE_BYTES: usize = 2 << 20;
 /// Zeros up to the next multiple of 8.
 const PADDING: [u8; 7] = [0; 7];

@@ -378,6 +378,13 @@ impl Log {
         self.retention.sealed_count() + 1
     }
 
+    /// The total length of the log's files, without the bytes that a recovery has kept for diagnosis.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        let unused = self.spare.bytes() + self.pending_ops.removals.free_bytes();
+        let fixed = self.pending_ops.reserve.bytes(self.reserve_bytes()) + 2 * BLOCK_END;
+        self.retention.sealed_bytes() + self.active.capacity + unused + fixed
+    }
+
     /// Whether any staged byte is not yet written to the file.
     pub fn has_unwritten(&self) -> bool {
         self.active.written < self.active.end

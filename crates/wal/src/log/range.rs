@@ -7,17 +7,52 @@ use std::ops::Range;
 use bytes::BytesMut;
 use samestep_replay_traits::Index;
 
-use crate::error::ReadError;
+use crate::error::{Damage, DamageKind, ReadError};
 use crate::format::{to_u64, to_usize};
+use crate::id::SegmentId;
 use crate::log::Log;
 use crate::op::{FileName, Op};
 use crate::read::cursor::Cursor;
 use crate::read::scan::CHUNK_BYTES;
+use crate::read::span::Demand;
 use crate::record::Entry;
+
+/// A read by index or by range.
+#[derive(Clone, Debug)]
+pub(crate) struct Query {
+    pub(crate) range: Range<Index>,
+    bytes_max: u64,
+    demand: Demand,
+}
+
+impl Query {
+    pub(crate) fn entries(range: Range<Index>, bytes_max: u64) -> Self {
+        let is_single = range.start.next() == Some(range.end);
+        // The frames of a range that exceeds its limit are not all needed.
+        let frames_max = if is_single { u64::MAX } else { bytes_max.saturating_mul(2).max(CHUNK_BYTES_MIN) };
+        Self { range, bytes_max, demand: Demand::Frames(frames_max.min(CHUNK_BYTES)) }
+    }
+
+    pub(crate) fn entry(index: Index) -> Self {
+        // No log has either of the two highest indices.
+        let start = index.get().min(u64::MAX - 1);
+        Self::entries(Index::new(start)..Index::new(start + 1), 0)
+    }
+
+    /// Like [`Self::entry`], but the entry's payload is left empty.
+    pub(crate) fn header(index: Index) -> Self {
+        Self { demand: Demand::Header, ..Self::entry(index) }
+    }
+}
+
+/// The result of [`Query::entry`] or [`Query::header`].
+pub(crate) fn only(mut found: Vec<Entry>) -> Entry {
+    found.pop().expect("a read of a range that is not empty must return an entry")
+}
 
 /// The entries of a range, up to a limit of payload bytes.
 ///
-/// The size of the entries is unknown in advance. So the first read is small, and each further one is as large as all
+/// If the offsets of a short range are known, one read fetches it. Otherwise the first read is small, and each further one is as large as all
 /// before it together.
 #[derive(Debug)]
 pub(crate) struct Entries {
@@ -30,20 +65,31 @@ pub(crate) struct Entries {
     shares_tail: bool,
     /// Index after the last entry of the range.
     end: Index,
+    demand: Demand,
+    /// The segment of the first entry, unless the range is empty.
+    first_segment: Option<SegmentId>,
 }
 
 impl Entries {
-    /// Starts to read the entries of `range`. All of them must be in `log`, before the index `readable_next`.
-    pub(crate) fn new(
-        log: &Log,
-        range: Range<Index>,
-        readable_next: Index,
-        bytes_max: u64,
-    ) -> Result<Self, ReadError> {
+    /// Starts to read the entries of `query`. All of them must be in `log`, before the index `readable_next`.
+    pub(crate) fn new(log: &Log, query: Query, readable_next: Index) -> Result<Self, ReadError> {
+        let Query { range, bytes_max, demand } = query;
         check(log, &range, readable_next)?;
-        let end = range.end;
-        let cursor = Cursor::new(log.spans_of(range)).with_chunk_bytes(CHUNK_BYTES_MIN);
-        Ok(Self { cursor, found: Vec::new(), bytes: 0, bytes_max, bytes_read: 0, shares_tail: false, end })
+        let (end, first_segment) = (range.end, (!range.is_empty()).then(|| log.segment_of(range.start)));
+        let mut cursor = Cursor::new(log.spans_of(range)).with_demand(demand);
+        cursor.set_chunk_bytes(CHUNK_BYTES_MIN);
+        let found = Vec::new();
+        Ok(Self {
+            cursor,
+            found,
+            bytes: 0,
+            bytes_max,
+            bytes_read: 0,
+            shares_tail: false,
+            end,
+            demand,
+            first_segment,
+        })
     }
 
     /// Like [`Cursor::seek`].
@@ -61,7 +107,17 @@ impl Entries {
     /// Takes the entry to which the cursor has moved. Returns false after the last entry of the range, or if the entry
     /// exceeds the limit. The cursor must not move on then: it would read the rest of the segment.
     pub(crate) fn take(&mut self) -> Result<bool, ReadError> {
-        let Some(entry) = self.cursor.take_owned()? else { return Ok(false) };
+        let entry = if self.demand == Demand::Header {
+            self.cursor.take_header()
+        } else {
+            self.cursor.take_owned()?
+        };
+        let Some(entry) = entry else {
+            // According to the log, the first entry is in this segment. If the segment ends without it, it is corrupt.
+            let corrupt = self.first_segment.filter(|_| self.found.is_empty());
+            return corrupt
+                .map_or(Ok(false), |segment| Err(Damage::new(segment, DamageKind::Sequence).into()));
+        };
         let bytes = self.bytes.saturating_add(to_u64(entry.payload.len()));
         if bytes > self.bytes_max && !self.found.is_empty() {
             return Ok(false);

@@ -33,6 +33,7 @@ pub(super) struct Removals {
 #[derive(Clone, Copy, Debug)]
 struct Free {
     id: SegmentId,
+    len: u64,
     /// Its new name is durable. Otherwise a power cut could leave a new header under the name of the old segment.
     is_usable: bool,
 }
@@ -93,7 +94,9 @@ impl Removals {
         let id = self.to_recycle.pop_front().expect("a segment must be waiting to be recycled");
         self.wants_sync = true;
         match outcome {
-            Ok(len) if useful.contains(len) => return self.free.push_back(Free { id, is_usable: false }),
+            &Ok(len) if useful.contains(&len) => {
+                return self.free.push_back(Free { id, len, is_usable: false });
+            }
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::StorageFull => self.remove_free(),
             // The segment may have kept its name, and no later one may go before it.
@@ -121,6 +124,10 @@ impl Removals {
 
     pub(super) fn take_all_free(&mut self) -> Vec<FileName> {
         self.free.drain(..).map(|free| FileName::Free(free.id)).collect()
+    }
+
+    pub(super) fn free_bytes(&self) -> u64 {
+        self.free.iter().map(|free| free.len).sum()
     }
 
     /// Whether there is a free file, even if its name is not durable yet.

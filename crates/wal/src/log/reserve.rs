@@ -30,6 +30,11 @@ impl Reserve {
         Self { exists, ..Self::default() }
     }
 
+    /// The length of the file. If an earlier open has allocated it, the length is taken to be `usual_bytes`.
+    pub(super) fn bytes(&self, usual_bytes: u64) -> u64 {
+        if self.exists && self.bytes == 0 { usual_bytes } else { self.bytes }
+    }
+
     pub(super) fn want(&mut self, bytes: u64) {
         self.wanted_bytes = bytes;
     }

@@ -9,6 +9,7 @@ use samestep_replay_traits::Index;
 use crate::id::{LogId, SegmentId};
 use crate::op::FileName;
 use crate::read::prune_watermark::PruneWatermark;
+use crate::read::sidecar;
 use crate::read::span::{Sealed, SealedSpans};
 use crate::read::tail_cache::TailCache;
 use crate::read::view_cache::ViewCache;
@@ -41,6 +42,12 @@ impl Retention {
 
     pub(super) fn sealed_count(&self) -> usize {
         self.sealed.len()
+    }
+
+    /// The length of the sealed segments and of their sidecars.
+    pub(super) fn sealed_bytes(&self) -> u64 {
+        let entries = |sealed: &Sealed| sealed.live_end.get().saturating_sub(sealed.first_index.get());
+        self.sealed.iter().map(|sealed| sealed.end + sidecar::file_bytes(entries(sealed))).sum()
     }
 
     pub(super) fn oldest(&self) -> Option<&Sealed> {

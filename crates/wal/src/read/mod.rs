@@ -1,8 +1,7 @@
-//! State machines that read a log, without I/O: scans, cursors and lookups.
+//! State machines that read a log, without I/O: scans and cursors.
 
 pub(crate) mod chunk;
 pub(crate) mod cursor;
-pub(crate) mod lookup;
 pub(crate) mod prune_watermark;
 pub(crate) mod scan;
 pub(crate) mod segment_index;

@@ -8,11 +8,30 @@
 
 use samestep_replay_traits::Index;
 
-use crate::format::{ALIGN, FORMAT_VERSION, SIDECAR_MAGIC, to_u64, u32_at, u64_at};
+use crate::format::{ALIGN, FORMAT_VERSION, SIDECAR_MAGIC, to_u64, to_usize, u32_at, u64_at};
 use crate::id::LogId;
 use crate::read::cursor::Hint;
 use crate::read::segment_index::SegmentIndex;
 use crate::read::span::{Sealed, Span};
+
+/// The offsets of [`PAGE_ENTRIES`] entries and of the one after them, or fewer at the end of a sidecar. Unverified.
+#[derive(Debug)]
+pub(crate) struct Page(Box<[u32]>);
+
+impl Page {
+    pub(crate) fn decode(bytes: &[u8]) -> Self {
+        Self(bytes.as_chunks().0.iter().map(|offset| u32::from_le_bytes(*offset)).collect())
+    }
+
+    pub(crate) fn offset(&self, position: u64) -> Option<u64> {
+        self.0.get(to_usize(position)).map(|&offset| u64::from(offset) * ALIGN)
+    }
+}
+
+/// The length of a sidecar for this number of entries.
+pub(crate) fn file_bytes(entries: u64) -> u64 {
+    to_u64(HEADER_BYTES) + ENTRY_BYTES * entries + CHECKSUM_BYTES
+}
 
 /// Encodes the sidecar of `segment`, whose entries are in `view`.
 pub(crate) fn encode(log_id: LogId, segment: &Sealed, view: &SegmentIndex) -> Vec<u8> {
@@ -62,26 +81,31 @@ pub(crate) fn decode(bytes: &[u8], log_id: LogId, segment: &Sealed) -> Option<Se
 /// The part of a sidecar file to read for the offset of entry `from`, as offset and length. `file_bytes` is the
 /// file's length. Returns `None` if the file cannot belong to `segment`.
 ///
-/// If no entry in the segment is dead, one number is enough, because the frame at that offset shows whether it is the
+/// If no entry in the segment is dead, one [`Page`] is enough, because the frame at an offset shows whether it is the
 /// entry. Otherwise the sidecar must also show which entries are live, so it is read and checked as a whole.
 pub(crate) fn plan(segment: &Sealed, from: Index, file_bytes: u64) -> Option<(u64, u64)> {
     if segment.truncates {
         // Each entry takes four bytes in the sidecar and at least forty in the segment.
         return (file_bytes > 0 && file_bytes <= segment.end).then_some((0, file_bytes));
     }
-    let position = from.get().checked_sub(segment.first_index.get())?;
-    let offset = position.checked_mul(ENTRY_BYTES)?.checked_add(to_u64(HEADER_BYTES))?;
-    (offset.checked_add(ENTRY_BYTES)? <= file_bytes).then_some((offset, ENTRY_BYTES))
+    let count = file_bytes.checked_sub(self::file_bytes(0))? / ENTRY_BYTES;
+    let position = Some(segment.position_of(from)).filter(|position| *position < count)?;
+    let first = position - position % PAGE_ENTRIES;
+    Some((to_u64(HEADER_BYTES) + first * ENTRY_BYTES, (count - first).min(PAGE_ENTRIES + 1) * ENTRY_BYTES))
 }
 
-/// Converts the bytes that [`plan`] selected to a hint.
+/// Converts the bytes that [`plan`] selected to a hint, and offers them to later readers.
 pub(crate) fn hint(bytes: &[u8], span: &Span) -> Hint {
     if span.segment.truncates {
         return decode(bytes, span.log_id, &span.segment)
             .map_or(Hint::None, |view| Hint::View(span.share(view)));
     }
-    bytes.first_chunk().map_or(Hint::None, |at| Hint::Offset(u64::from(u32::from_le_bytes(*at)) * ALIGN))
+    span.views.insert_page(&span.segment, span.from, Page::decode(bytes));
+    span.cached_hint()
 }
 
+/// Number of entries whose offsets one read of a sidecar fetches.
+pub(crate) const PAGE_ENTRIES: u64 = 512;
+const CHECKSUM_BYTES: u64 = 4;
 const HEADER_BYTES: usize = 64;
 const ENTRY_BYTES: u64 = 4;

@@ -39,6 +39,11 @@ impl Sealed {
     pub(crate) fn is_large(&self) -> bool {
         self.end > CHEAP_SCAN_BYTES
     }
+
+    /// The number of entries in the segment before entry `index`.
+    pub(crate) fn position_of(&self, index: Index) -> u64 {
+        index.get() - self.first_index.get()
+    }
 }
 
 /// Maximum number of bytes that a reader scans instead of seeking past them.
@@ -57,13 +62,37 @@ pub struct Span {
     pub(crate) unwritten: Option<(u64, Bytes)>,
     /// Offsets that are known from the log's memory.
     pub(crate) hint: Hint,
+    pub(crate) demand: Demand,
     pub(crate) pruned: PruneWatermark,
     pub(crate) views: ViewCache,
     /// `None` if all frames must come from the file.
     pub(crate) tail: Option<TailCache>,
 }
 
+/// How much a reader wants of a span, which determines the size of its first read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Demand {
+    /// Any number of entries.
+    #[default]
+    Stream,
+    /// If the wanted frames are known to take at most this number of bytes, one read fetches exactly them.
+    Frames(u64),
+    /// The header of one entry.
+    Header,
+}
+
 impl Span {
+    /// The hint that the log's cache has for this sealed segment.
+    pub(crate) fn cached_hint(&self) -> Hint {
+        if self.is_cached()
+            && let Some(view) = self.views.get(&self.segment)
+        {
+            return Hint::View(view);
+        }
+        let extent = self.views.extent(&self.segment, self.from);
+        extent.map_or(Hint::None, |(start, end)| Hint::Offsets { start, end })
+    }
+
     /// Whether the segment's view belongs in the [`ViewCache`].
     pub(crate) fn is_cached(&self) -> bool {
         !self.is_active && self.segment.is_large()
@@ -167,6 +196,7 @@ impl Iterator for SealedSpans {
                     is_active: false,
                     unwritten: None,
                     hint: Hint::None,
+                    demand: Demand::Stream,
                     pruned: self.pruned.clone(),
                     views: self.views.clone(),
                     tail: self.tail.clone(),

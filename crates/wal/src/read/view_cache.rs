@@ -1,14 +1,17 @@
-//! Keeps the offsets of sealed segments that were costly to find.
+//! Keeps the offsets of entries in sealed segments, so that a read needs only its segment.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use samestep_replay_traits::Index;
+
 use crate::id::SegmentId;
 use crate::read::segment_index::SegmentIndex;
+use crate::read::sidecar::{PAGE_ENTRIES, Page};
 use crate::read::span::Sealed;
 
-/// The verified views of some large, sealed segments. Clones belong to the same log.
+/// The verified views of some large, sealed segments, and unverified pages of the sidecars of others. Clones belong to the same log.
 ///
 /// If a segment has truncations, a seek needs its whole sidecar. If it has no valid sidecar, a seek needs a scan. The
 /// readers of a log share the result, so that only the first one pays for it.
@@ -18,11 +21,22 @@ pub(crate) struct ViewCache(Arc<Shared>);
 #[derive(Default)]
 struct Shared {
     views: Mutex<Views>,
+    pages: Mutex<Pages>,
     loading: Mutex<()>,
 }
 
 /// The least recently used view comes first.
 type Views = VecDeque<(Key, Arc<SegmentIndex>)>;
+
+#[derive(Default)]
+struct Pages {
+    by_key: BTreeMap<PageKey, Page>,
+    /// The keys in the order of their insertion, which is also that of their eviction.
+    order: VecDeque<PageKey>,
+}
+
+/// A segment, and the number of a page in its sidecar.
+type PageKey = (SegmentId, u64);
 
 /// The id of a segment, the end of its frames, and the checksum of the last one.
 type Key = (SegmentId, u64, u32);
@@ -38,6 +52,8 @@ impl ViewCache {
 
     /// Adds or replaces the view of `segment`. It stays until the next insertion, even if it exceeds the limit.
     pub(crate) fn insert(&self, segment: &Sealed, view: Arc<SegmentIndex>) {
+        // The view may replace a sidecar that has proved wrong.
+        self.pages().retain(|id| id != segment.id);
         let mut views = self.views();
         views.retain(|((id, ..), _)| *id != segment.id);
         let mut entries = view.len() + views.iter().map(|(_, view)| view.len()).sum::<usize>();
@@ -49,8 +65,36 @@ impl ViewCache {
         views.push_back((key_of(segment), view));
     }
 
-    /// Drops the views of the segments before `lowest`.
+    /// The offset of entry `from` according to a cached page. Also returns the offset after the segment's wanted
+    /// entries, if a cached page has it.
+    pub(crate) fn extent(&self, segment: &Sealed, from: Index) -> Option<(u64, Option<u64>)> {
+        let (first, last) = (segment.position_of(from), segment.position_of(segment.live_end.previous()?));
+        let pages = self.pages();
+        let page = |position| pages.by_key.get(&(segment.id, position / PAGE_ENTRIES));
+        let start = page(first)?.offset(first % PAGE_ENTRIES)?;
+        Some((start, page(last).map(|page| page.offset(last % PAGE_ENTRIES + 1).unwrap_or(segment.end))))
+    }
+
+    /// Adds or replaces the page that has the entry `index`.
+    pub(crate) fn insert_page(&self, segment: &Sealed, index: Index, page: Page) {
+        let (key, mut pages) = ((segment.id, segment.position_of(index) / PAGE_ENTRIES), self.pages());
+        if pages.by_key.insert(key, page).is_none() {
+            pages.order.push_back(key);
+        }
+        if pages.order.len() > PAGES_MAX
+            && let Some(oldest) = pages.order.pop_front()
+        {
+            pages.by_key.remove(&oldest);
+        }
+    }
+
+    /// Drops the views and pages of the segments before `lowest`.
     pub(crate) fn prune(&self, lowest: SegmentId) {
+        let mut pages = self.pages();
+        if pages.by_key.first_key_value().is_some_and(|((oldest, _), _)| *oldest < lowest) {
+            pages.retain(|id| id >= lowest);
+        }
+        drop(pages);
         self.views().retain(|((id, ..), _)| *id >= lowest);
     }
 
@@ -62,6 +106,17 @@ impl ViewCache {
     fn views(&self) -> MutexGuard<'_, Views> {
         // Each element is valid alone, so a panic leaves nothing inconsistent.
         self.0.views.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn pages(&self) -> MutexGuard<'_, Pages> {
+        self.0.pages.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Pages {
+    fn retain(&mut self, is_kept: impl Fn(SegmentId) -> bool) {
+        self.by_key.retain(|(id, _), _| is_kept(*id));
+        self.order.retain(|(id, _)| is_kept(*id));
     }
 }
 
@@ -87,11 +142,11 @@ fn key_of(segment: &Sealed) -> Key {
 /// Maximum number of offsets in all views: 16 MiB.
 const ENTRIES_MAX: usize = 4 << 20;
 const VIEWS_MAX: usize = 256;
+/// Maximum number of pages: 16 MiB.
+const PAGES_MAX: usize = 8192;
 
 #[cfg(test)]
 mod tests {
-    use samestep_replay_traits::Index;
-
     use super::*;
 
     fn segment(id: u64) -> Sealed {
@@ -106,6 +161,19 @@ mod tests {
             start_chain: 0,
             truncates: true,
         }
+    }
+
+    #[test]
+    fn oldest_and_pruned_pages_are_dropped() {
+        let (cache, first) = (ViewCache::default(), Index::new(1));
+        let one_entry = |id| Sealed { live_end: Index::new(2), end: 5000, ..segment(id) };
+        for id in 1..=PAGES_MAX as u64 + 1 {
+            cache.insert_page(&one_entry(id), first, Page::decode(&512_u32.to_le_bytes()));
+        }
+        let extents = || [1, 2, 3].map(|id| cache.extent(&one_entry(id), first));
+        assert_eq!(extents(), [None, Some((4096, Some(5000))), Some((4096, Some(5000)))]);
+        cache.prune(SegmentId::new(3));
+        assert_eq!(extents().map(|extent| extent.is_some()), [false, false, true]);
     }
 
     #[test]

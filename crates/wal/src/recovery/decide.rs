@@ -19,7 +19,7 @@ use crate::read::span::Sealed;
 use crate::recovery::Newest;
 use crate::recovery::cases::{HeaderDecision, HeaderFacts};
 use crate::recovery::report::{OpenOutcome, RecoveryReport, TailFound};
-use crate::recovery::tail::{Recovered, Stop, Tail, correct_and_recover, proves_activation};
+use crate::recovery::tail::{Recovered, Stop, Tail, TailRule, correct_and_recover, proves_activation};
 
 /// Segments with the lengths to which they may be truncated.
 type Trims = Vec<(SegmentId, u64)>;
@@ -131,7 +131,11 @@ fn recover_newest(
         Newest::SegmentBytes(segment) => segment,
     };
     let recorded = opening.meta.best.map_or(Lsn::default(), |meta| meta.durable);
-    match correct_and_recover(&mut bytes, nonzero_end, header, recorded, opening.options.tail) {
+    let rule = TailRule {
+        model: opening.options.tail,
+        keeps_corrupt_entries: opening.options.keeps_corrupt_entries,
+    };
+    match correct_and_recover(&mut bytes, nonzero_end, header, recorded, rule) {
         Ok(recovered) => Ok((recovered, bytes)),
         Err(Stop::Corrupt(corruption)) => Err(OpenError::Corrupt(corruption)),
         Err(Stop::Ambiguous { offset, bytes }) => {

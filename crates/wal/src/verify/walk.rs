@@ -151,7 +151,7 @@ impl Verify {
     /// Corrects the flipped bit in `bytes` that an open would correct, if there is one.
     fn correct_tail(&mut self, bytes: &mut [u8], header: &SegmentHeader) {
         let recovered =
-            correct_and_recover(bytes, nonzero_len(bytes), header, self.recorded(header), self.tail);
+            correct_and_recover(bytes, nonzero_len(bytes), header, self.recorded(header), self.tail.into());
         if let Some(flip) = recovered.ok().and_then(|recovered| recovered.flip) {
             self.note(FileName::Segment(header.id), Problem::FlippedBit { offset: flip.offset });
         }
@@ -170,7 +170,7 @@ impl Verify {
         let recorded = self.recorded(header);
         let recorded_offset = recorded.get().saturating_sub(header.base_lsn.get()).max(header.head_end);
         let file = FileName::Segment(header.id);
-        match recover(bytes, nonzero_len(bytes), header, recorded, self.tail) {
+        match recover(bytes, nonzero_len(bytes), header, recorded, self.tail.into()) {
             Ok(recovered) => {
                 if self.recorded_live_first(header.id) > recovered.view.next_index() {
                     self.corruption(Damage::new(header.id, DamageKind::Sequence));

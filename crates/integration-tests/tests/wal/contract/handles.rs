@@ -112,6 +112,27 @@ impl Handle {
         call!(self, entries(Index::new(range.start)..Index::new(range.end), u64::MAX))
     }
 
+    pub(super) async fn read(&self, index: u64) -> Result<Entry, Error> {
+        call!(self, read(Index::new(index)))
+    }
+
+    pub(super) async fn aux(&self, index: u64) -> Result<u64, Error> {
+        call!(self, aux(Index::new(index)))
+    }
+
+    pub(super) async fn append_with_aux(&self, aux: u64, payload: Vec<u8>) -> Result<Index, Error> {
+        call!(self, append(NewRecord::new(&payload).with_aux(aux)))
+    }
+
+    pub(super) fn disk_bytes(&self) -> u64 {
+        match self {
+            Self::Threads(wal) => wal.disk_bytes(),
+            Self::Send(wal) => wal.disk_bytes(),
+            Self::Local(wal) => wal.disk_bytes(),
+            Self::Async(wal) => wal.borrow().disk_bytes(),
+        }
+    }
+
     pub(super) async fn snapshot(&self) -> Option<SnapshotMark> {
         match self {
             Self::Threads(wal) => wal.snapshot(),

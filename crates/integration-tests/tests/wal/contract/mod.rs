@@ -5,6 +5,7 @@
 mod files;
 mod flips;
 mod handles;
+mod reads;
 mod recycling;
 #[cfg(target_os = "linux")]
 mod small_disks;

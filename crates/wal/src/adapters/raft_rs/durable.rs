@@ -8,11 +8,10 @@ use raft::StorageError;
 use raft::eraftpb::{Entry, EntryType, HardState, Snapshot};
 use samestep_replay_traits::Index;
 
-use super::backend::{Backend, Change, Source};
+use super::backend::{Backend, Change};
 use super::invariants::{Violation, check_replacement};
 use super::memory::{Memory, limited, position};
 use super::staged::Staged;
-use crate::error::Error;
 use crate::read::segment_index::StateRecord;
 use crate::record::NewRecord;
 
@@ -48,10 +47,11 @@ impl Stored {
 
 impl<L: Backend> Core<L> {
     pub(super) async fn open(log: L, snapshot: Snapshot) -> raft::Result<Self> {
-        let stored = log.state_of(HARD_STATE).map(|state| HardState::parse_from_bytes(&state.payload));
+        let stored = log.stored_hard_state()?.map(|state| HardState::parse_from_bytes(&state.payload));
         let (index, term) = position(&snapshot);
-        let memory = Memory::new(stored.transpose()?.unwrap_or_default(), snapshot, L::HOLDS_ENTRIES);
-        let (range, mut core) = (log.range(), Self { log, memory, staged: None });
+        let memory =
+            Memory::new(stored.transpose()?.unwrap_or_default(), snapshot, L::HOLDS_ENTRIES, L::CACHED_BYTES);
+        let (range, mut core) = (log.range()?, Self { log, memory, staged: None });
         let is_own = core.check_snapshot((index, term), range.start.get()..range.end.get()).await?;
         if is_own && L::KEEPS_COVERED {
             let base = range.start.get();
@@ -69,7 +69,7 @@ impl<L: Backend> Core<L> {
             };
             core.change(change).await?;
         }
-        let end = core.log.range().end.get();
+        let end = core.log.range()?.end.get();
         while core.memory.last_index + 1 < end {
             let next = core.memory.last_index + 1;
             if L::HOLDS_ENTRIES {
@@ -98,7 +98,7 @@ impl<L: Backend> Core<L> {
             match &mut self.staged {
                 Some(staged) => staged.push_entry(stored),
                 // A batch would be limited by `batch_bytes_max`, and Raft needs no atomicity.
-                None => self.log.change(Change::Append(&[stored.record()])).await.map_err(other)?,
+                None => self.log.apply(Change::Append(&[stored.record()])).await?,
             }
             self.memory.push(entry.clone());
         }
@@ -188,7 +188,7 @@ impl<L: Backend> Core<L> {
     }
 
     async fn change(&mut self, change: Change<'static>) -> raft::Result<()> {
-        let Some(staged) = &mut self.staged else { return self.log.change(change).await.map_err(other) };
+        let Some(staged) = &mut self.staged else { return self.log.apply(change).await };
         staged.push_change(change);
         Ok(())
     }
@@ -197,18 +197,22 @@ impl<L: Backend> Core<L> {
 pub(super) async fn put_hard_state(log: &mut impl Backend, hard_state: &HardState) -> raft::Result<()> {
     let payload = hard_state.write_to_bytes()?;
     let record = StateRecord { index: Index::new(hard_state.commit), aux: hard_state.term, payload };
-    log.change(Change::PutState(HARD_STATE, &record)).await.map_err(other)
+    log.apply(Change::PutHardState(&record)).await
 }
 
 pub(super) async fn read(
-    log: &mut impl Source,
+    log: &mut impl Backend,
     low: u64,
     high: u64,
     bytes_max: Option<u64>,
 ) -> raft::Result<Vec<Entry>> {
-    let records = log.read_range(Index::new(low)..Index::new(high), bytes_max.unwrap_or(u64::MAX)).await;
+    let records = log.read_range(Index::new(low)..Index::new(high), bytes_max.unwrap_or(u64::MAX)).await?;
+    decode(records, bytes_max)
+}
+
+pub(super) fn decode(records: Vec<crate::record::Entry>, bytes_max: Option<u64>) -> raft::Result<Vec<Entry>> {
     let mut entries = Vec::new();
-    for record in records.map_err(other)? {
+    for record in records {
         entries.push(match record.slot {
             PLAIN => Entry {
                 index: record.index.get(),
@@ -222,12 +226,6 @@ pub(super) async fn read(
     Ok(limited(entries.iter(), bytes_max))
 }
 
-pub(super) fn other(error: impl Into<Error>) -> raft::Error {
-    StorageError::Other(Box::new(error.into())).into()
-}
-
-/// The state slot of the hard state, which is a protobuf message.
-const HARD_STATE: u16 = 1;
 /// The slot of a record whose payload is the data of a normal entry without a context.
 const PLAIN: u16 = 0;
 /// The slot of a record whose payload is a whole entry, as a protobuf message.

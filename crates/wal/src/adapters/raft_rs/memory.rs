@@ -22,13 +22,19 @@ pub(super) struct Memory {
     /// The newest entries.
     cache: VecDeque<Entry>,
     cache_bytes: u64,
+    cache_bytes_max: u64,
     /// Entries after this one must stay in the cache.
     released: u64,
 }
 
 impl Memory {
     /// The log that consists of `snapshot`. With `holds_entries`, entries stay until [`Self::release_through`].
-    pub(super) fn new(hard_state: HardState, snapshot: Snapshot, holds_entries: bool) -> Self {
+    pub(super) fn new(
+        hard_state: HardState,
+        snapshot: Snapshot,
+        holds_entries: bool,
+        cache_bytes_max: u64,
+    ) -> Self {
         let (index, term) = position(&snapshot);
         let released = if holds_entries { index } else { u64::MAX };
         let (terms, cache) = (vec![(index, term)], VecDeque::new());
@@ -42,12 +48,13 @@ impl Memory {
             last_index: index,
             cache,
             cache_bytes: 0,
+            cache_bytes_max,
             released,
         }
     }
 
     pub(super) fn install(&mut self, snapshot: Snapshot) {
-        *self = Self::new(self.hard_state.clone(), snapshot, self.released != u64::MAX);
+        *self = Self::new(self.hard_state.clone(), snapshot, self.released != u64::MAX, self.cache_bytes_max);
     }
 
     /// Lets a new log end at `base`, an entry of `term` before the snapshot's last one. [`Self::skip`] adds the others.
@@ -176,7 +183,7 @@ impl Memory {
 
     fn evict(&mut self) {
         while let Some(entry) = self.cache.front() {
-            let is_surplus = self.cache_bytes > CACHE_BYTES && entry.index <= self.released;
+            let is_surplus = self.cache_bytes > self.cache_bytes_max && entry.index <= self.released;
             if !is_surplus && entry.index >= self.first_index() {
                 break;
             }
@@ -205,5 +212,3 @@ pub(super) fn limited<'a>(entries: impl Iterator<Item = &'a Entry>, bytes_max: O
 fn cost(entry: &Entry) -> u64 {
     to_u64(size_of::<Entry>() + entry.data.len() + entry.context.len())
 }
-
-const CACHE_BYTES: u64 = 1 << 20;

@@ -1,23 +1,24 @@
 //! The log store of raft-rs, on each kind of log.
 
 use std::cell::RefCell;
+use std::rc::Rc;
 
 use raft::eraftpb::{Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use samestep_provider_traits::StorageProvider;
+use samestep_replay_traits::Index;
 
 use crate::async_wal::{AsyncWal, LocalWal};
 use crate::blocking::Wal;
-use crate::disk::Disk;
 
-mod backend;
+pub(crate) mod backend;
 mod durable;
 mod invariants;
 mod local;
 mod memory;
 mod staged;
 
-use self::backend::complete;
+use self::backend::{BlockingLog, RaftRsLog, complete};
 use self::durable::Core;
 
 /// A log store for raft-rs 0.7. Requires the feature `raft-rs`.
@@ -89,10 +90,11 @@ struct Wanted {
     context: GetEntriesContext,
 }
 
-impl<D: Disk> RaftRsStore<Wal<D>> {
+/// On a [`Wal`], or on a `Log` of `samestep-multilog`.
+impl<L: BlockingLog> RaftRsStore<L> {
     /// Creates a store on `wal`, and removes the entries that `snapshot` covers or replaces. Fails if entries
     /// after the snapshot are pruned, or if the snapshot contradicts a committed entry.
-    pub fn open(wal: Wal<D>, snapshot: Snapshot) -> raft::Result<Self> {
+    pub fn open(wal: L, snapshot: Snapshot) -> raft::Result<Self> {
         complete(Core::open(wal, snapshot)).map(Self::new)
     }
 
@@ -258,7 +260,7 @@ macro_rules! from_memory {
     };
 }
 
-impl<D: Disk> Storage for RaftRsStore<Wal<D>> {
+impl<L: BlockingLog> Storage for RaftRsStore<L> {
     from_memory!();
 
     fn entries(
@@ -269,37 +271,33 @@ impl<D: Disk> Storage for RaftRsStore<Wal<D>> {
         _: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
         let bytes_max = bytes_max.into();
-        match self.core.memory.entries(low, high, bytes_max)? {
-            Some(entries) => Ok(entries),
-            None => complete(durable::read(&mut &self.core.log, low, high, bytes_max)),
+        if let Some(entries) = self.core.memory.entries(low, high, bytes_max)? {
+            return Ok(entries);
         }
+        let records = self.core.log.entries(Index::new(low)..Index::new(high), bytes_max.unwrap_or(u64::MAX));
+        durable::decode(complete(records)?, bytes_max)
     }
 }
 
-impl<S: StorageProvider> Storage for RaftRsStore<AsyncWal<S>> {
-    from_memory!();
+/// Implements [`Storage`] for a log that cannot block.
+macro_rules! without_io {
+    ($parameter:ident: $bound:ident, $log:ty) => {
+        impl<$parameter: $bound> Storage for RaftRsStore<$log> {
+            from_memory!();
 
-    fn entries(
-        &self,
-        low: u64,
-        high: u64,
-        bytes_max: impl Into<Option<u64>>,
-        context: GetEntriesContext,
-    ) -> raft::Result<Vec<Entry>> {
-        self.entries_without_io(low, high, bytes_max.into(), context)
-    }
+            fn entries(
+                &self,
+                low: u64,
+                high: u64,
+                bytes_max: impl Into<Option<u64>>,
+                context: GetEntriesContext,
+            ) -> raft::Result<Vec<Entry>> {
+                self.entries_without_io(low, high, bytes_max.into(), context)
+            }
+        }
+    };
 }
 
-impl<S: StorageProvider> Storage for RaftRsStore<LocalWal<S>> {
-    from_memory!();
-
-    fn entries(
-        &self,
-        low: u64,
-        high: u64,
-        bytes_max: impl Into<Option<u64>>,
-        context: GetEntriesContext,
-    ) -> raft::Result<Vec<Entry>> {
-        self.entries_without_io(low, high, bytes_max.into(), context)
-    }
-}
+without_io!(S: StorageProvider, AsyncWal<S>);
+without_io!(S: StorageProvider, LocalWal<S>);
+without_io!(L: RaftRsLog, Rc<L>);

@@ -1,14 +1,12 @@
-//! The changes that a store on a [`LocalWal`] has made in memory, and their way to the log.
+//! The changes that a store on a shared log has made in memory, and their way to the log.
 
 use std::future::poll_fn;
 use std::task::Poll;
 
 use raft::eraftpb::HardState;
-use samestep_provider_traits::StorageProvider;
 
-use super::backend::{Backend, Change};
-use super::durable::{Stored, other, put_hard_state};
-use crate::async_wal::LocalWal;
+use super::backend::{Change, RaftRsLog};
+use super::durable::{Stored, put_hard_state};
 
 #[derive(Debug, Default)]
 pub(super) struct Staged {
@@ -41,7 +39,7 @@ impl Staged {
     }
 
     /// Makes the changes durable. Consecutive batches and the hard state share their syncs.
-    pub(super) async fn write<S: StorageProvider>(mut self, mut log: LocalWal<S>) -> raft::Result<()> {
+    pub(super) async fn write(mut self, log: impl RaftRsLog + Clone) -> raft::Result<()> {
         self.end_batch();
         let mut batches = Vec::new();
         for step in self.steps {
@@ -49,7 +47,7 @@ impl Staged {
                 Step::Append(entries) => batches.push(entries),
                 Step::Change(change) => {
                     append_all(&log, &std::mem::take(&mut batches), None).await?;
-                    log.change(change).await.map_err(other)?;
+                    log.change(change).await?;
                 }
             }
         }
@@ -65,12 +63,12 @@ impl Staged {
 }
 
 /// Begins all appends before it waits for one. Each record names its index, so none can follow a refused one.
-async fn append_all<S: StorageProvider>(
-    log: &LocalWal<S>,
+async fn append_all(
+    log: &(impl RaftRsLog + Clone),
     batches: &[Vec<Stored>],
     hard_state: Option<HardState>,
 ) -> raft::Result<()> {
-    let last_durable = log.indices().end.get().saturating_sub(1);
+    let last_durable = log.indices()?.end.get().saturating_sub(1);
     let mut appends = Vec::new();
     for batch in batches {
         let mut appended = Box::pin(append(log, batch));
@@ -91,9 +89,9 @@ async fn append_all<S: StorageProvider>(
     put
 }
 
-async fn append<S: StorageProvider>(log: &LocalWal<S>, entries: &[Stored]) -> raft::Result<()> {
+async fn append(log: &impl RaftRsLog, entries: &[Stored]) -> raft::Result<()> {
     let records: Vec<_> = entries.iter().map(Stored::record).collect();
-    log.append_batch(&records).await.map(drop).map_err(other)
+    log.change(Change::Append(&records)).await
 }
 
 /// Maximum size of a batch of several entries.

@@ -17,7 +17,7 @@ use crate::error::{
     TruncateError,
 };
 use crate::log::commit::metrics::Metrics;
-use crate::log::range::Entries;
+use crate::log::range::{Entries, Query, only};
 use crate::options::{CommitPolicy, Options};
 use crate::read::segment_index::{SnapshotMark, StateRecord};
 use crate::record::{Entry, NewRecord};
@@ -221,6 +221,15 @@ impl<S: StorageProvider> LocalWal<S> {
         }
     }
 
+    /// Waits for the earlier changes, and starts a new segment, unless the newest is empty.
+    ///
+    /// # Errors
+    ///
+    /// See [`SyncError`].
+    pub async fn rotate(&self) -> Result<(), SyncError> {
+        Ok(self.shared.call(|state| state.enqueue(Request::Exclusive(Exclusive::Rotate))).await.map(drop)?)
+    }
+
     /// Stores a snapshot mark, like [`Wal::mark_snapshot`](crate::Wal::mark_snapshot).
     ///
     /// # Errors
@@ -262,8 +271,30 @@ impl<S: StorageProvider> LocalWal<S> {
     ///
     /// See [`ReadError`]. The call fails if the range is not entirely in the log, or if an entry is corrupt.
     pub async fn entries(&self, range: Range<Index>, bytes_max: u64) -> Result<Vec<Entry>, ReadError> {
+        self.query(Query::entries(range, bytes_max)).await
+    }
+
+    /// Reads one entry and verifies it. If its append is in flight, waits until it is durable.
+    ///
+    /// # Errors
+    ///
+    /// See [`ReadError`].
+    pub async fn read(&self, index: Index) -> Result<Entry, ReadError> {
+        self.query(Query::entry(index)).await.map(only)
+    }
+
+    /// Returns the `aux` of an entry without reading its payload, like [`Wal::aux`](crate::Wal::aux).
+    ///
+    /// # Errors
+    ///
+    /// See [`ReadError`].
+    pub async fn aux(&self, index: Index) -> Result<u64, ReadError> {
+        Ok(only(self.query(Query::header(index)).await?).aux)
+    }
+
+    async fn query(&self, query: Query) -> Result<Vec<Entry>, ReadError> {
         self.shared.enter().await?;
-        let reader = Reader::new(&self.shared);
+        let (reader, range) = (Reader::new(&self.shared), &query.range);
         'read: loop {
             let entries = self.shared.until(range.end.previous().unwrap_or(range.end), |state| {
                 let (log, durable_next) = (&state.log, state.log.durable_next());
@@ -271,7 +302,7 @@ impl<S: StorageProvider> LocalWal<S> {
                     return Some(Err(ReadError::Closed));
                 }
                 let is_in_flight = durable_next < range.end && range.end <= log.next_index();
-                (!is_in_flight).then(|| Entries::new(log, range.clone(), durable_next, bytes_max))
+                (!is_in_flight).then(|| Entries::new(log, query.clone(), durable_next))
             });
             let mut entries = entries.await?;
             loop {
@@ -308,6 +339,11 @@ impl<S: StorageProvider> LocalWal<S> {
     /// simulation, each duration counts as 0.
     pub fn metrics(&self) -> Metrics {
         self.shared.state().log.metrics().clone()
+    }
+
+    /// The size of the log's files in bytes, like [`Wal::disk_bytes`](crate::Wal::disk_bytes).
+    pub fn disk_bytes(&self) -> u64 {
+        self.shared.state().log.disk_bytes()
     }
 
     /// The indices of all entries, including those whose appends are in flight. An append that is still

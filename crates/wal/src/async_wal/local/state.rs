@@ -64,6 +64,7 @@ pub(super) enum Exclusive {
     Truncate(Index),
     Prune(Index),
     Restart(Index),
+    Rotate,
     Close,
 }
 

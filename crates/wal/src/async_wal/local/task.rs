@@ -107,6 +107,10 @@ impl<S: StorageProvider, T: TaskProvider> Worker<'_, S, T> {
                 let outcome = self.restart(first).await.map(|()| first).map_err(Into::into);
                 self.shared.update(|state| state.finish_exclusive(Ok(outcome)));
             }
+            Job::Run(Exclusive::Rotate) => {
+                let outcome = self.run(Procedure::rotate()).await.map(|()| Ok(Index::new(0)));
+                self.shared.update(|state| state.finish_exclusive(outcome));
+            }
             Job::Run(Exclusive::Close) => {
                 let outcome = self.close().await.map(|()| Ok(Index::new(0)));
                 self.shared.update(|state| {

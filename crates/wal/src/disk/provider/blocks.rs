@@ -28,7 +28,14 @@ impl<S: StorageProvider> ProviderDisk<S> {
         {
             return (Err(failed_sync(error)), buf);
         }
-        let (written, buf) = self.write(file, offset, buf, blocks).await;
+        let page = if self.refuses_direct { None } else { self.bounce.fill(&buf, start) };
+        let (written, buf) = if let Some(page) = page {
+            let (written, page) = self.write(file, offset, page, 0..blocks.len()).await;
+            self.bounce.put_back(Some(page));
+            (written, buf)
+        } else {
+            self.write(file, offset, buf, blocks).await
+        };
         let synced = async {
             if !written? {
                 self.file(file)?.sync_data().await.map_err(failed_sync)?;
@@ -66,6 +73,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
         let (segment, free) = (FileName::Segment(id), FileName::Free(id));
         self.files.remove(&segment);
         self.storage.rename(&self.path(segment), &self.path(free)).await?;
+        self.shared.evict(segment);
         // Only the list shows a symbolic link.
         let (entries, name) = (self.storage.list(&self.dir).await?, free.to_string());
         if !entries.iter().any(|entry| entry.name == *name && entry.kind == FileKind::File) {
@@ -89,13 +97,13 @@ impl<S: StorageProvider> ProviderDisk<S> {
     }
 
     /// Writes `buf[part]`, directly if possible. Returns whether it did that, which includes the sync.
-    async fn write(
+    async fn write<B: IoBuf>(
         &mut self,
         file: FileName,
         offset: u64,
-        mut buf: Vec<u8>,
+        mut buf: B,
         part: Range<usize>,
-    ) -> (io::Result<bool>, Vec<u8>) {
+    ) -> (io::Result<bool>, B) {
         let is_aligned = offset.is_multiple_of(BLOCK_END) && part.len().is_multiple_of(BLOCK_BYTES);
         if is_aligned && let Some(direct) = self.direct(file).await {
             let (written, slice) = direct.write_all_and_sync(buf.slice(part.clone()), offset).await;

@@ -69,6 +69,7 @@ impl StdDisk {
         self.files.remove(&segment);
         let directory = self.directory.get()?;
         directory.rename(&segment.to_string(), &free)?;
+        self.shared.evict(segment);
         let stat = rustix::fs::statat(directory, &free, AtFlags::SYMLINK_NOFOLLOW)?;
         if FileType::from_raw_mode(stat.st_mode) != FileType::RegularFile {
             return Err(io::ErrorKind::ResourceBusy.into());

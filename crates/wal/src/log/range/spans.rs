@@ -10,7 +10,7 @@ use crate::id::SegmentId;
 use crate::log::Log;
 use crate::log::next_op::InFlight;
 use crate::read::cursor::Hint;
-use crate::read::span::{Sealed, Span, Spans};
+use crate::read::span::{Demand, Sealed, Span, Spans};
 use crate::read::truncations::Truncations;
 
 impl Log {
@@ -76,31 +76,13 @@ impl Log {
         &self.truncations
     }
 
-    /// The segment that holds the live entry `index`, and the entry's offset if it is known without reading.
-    pub(crate) fn locate(&self, index: Index) -> (Span, Option<u64>) {
-        let (segment, unwritten) = if index >= self.active.view.first_index() {
-            self.active_part(index >= self.active.written_next)
+    /// The segment that holds the live entry `index`.
+    pub(super) fn segment_of(&self, index: Index) -> SegmentId {
+        if index >= self.active.view.first_index() {
+            self.active.id
         } else {
-            (self.retention.segment_of(index).clone(), None)
-        };
-        let is_active = segment.id == self.active.id;
-        let offset = if is_active { self.active.view.offset_of(index) } else { None };
-        let (log_id, pruned) = (self.log_id, self.retention.watermark());
-        let views = self.retention.views();
-        (
-            Span {
-                log_id,
-                segment,
-                from: index,
-                is_active,
-                unwritten,
-                hint: Hint::None,
-                pruned,
-                views,
-                tail: self.tail.clone(),
-            },
-            offset,
-        )
+            self.retention.segment_of(index).id
+        }
     }
 
     /// The written part of the newest segment. If `with_buffer`, the whole segment and a copy of the buffer.
@@ -122,10 +104,12 @@ impl Log {
     fn active_span(&self, range: Range<Index>) -> Span {
         let (segment, unwritten) = self.active_part(range.end > self.active.written_next);
         let segment = Sealed { live_end: range.end, ..segment };
+        let end = self.active.view.offset_of(range.end).unwrap_or(segment.end);
         let hint = if segment.truncates {
-            Hint::Runs(self.active.view.runs(&range))
+            Hint::Runs(self.active.view.runs(&range), end)
         } else {
-            self.active.view.offset_of(range.start).map_or(Hint::None, Hint::Offset)
+            let start = self.active.view.offset_of(range.start);
+            start.map_or(Hint::None, |start| Hint::Offsets { start, end: Some(end) })
         };
         let (log_id, from, pruned) = (self.log_id, range.start, self.retention.watermark());
         Span {
@@ -135,6 +119,7 @@ impl Log {
             is_active: true,
             unwritten,
             hint,
+            demand: Demand::Stream,
             pruned,
             views: self.retention.views(),
             tail: self.tail.clone(),

@@ -179,6 +179,15 @@ impl Log {
 }
 
 impl Spare {
+    /// The length of the file so far.
+    pub(in crate::log) fn bytes(&self) -> u64 {
+        match self {
+            Self::Filling(filling) => filling.filled,
+            Self::Ready { capacity, .. } => *capacity,
+            Self::None | Self::Failed { .. } | Self::Foreign { .. } => 0,
+        }
+    }
+
     /// Whether a preallocated file for segment `id` exists and has the required length. Afterwards there is no spare.
     pub(in crate::log) fn take(&mut self, id: SegmentId, capacity: u64) -> bool {
         std::mem::take(self) == Self::Ready { id, capacity }

@@ -50,7 +50,8 @@ fn walk(image: &Image, chunk: usize) -> Option<Recovered> {
 fn walk_closed(image: &Image) -> Option<Recovered> {
     let nonzero_end = nonzero_len(&image.segment);
     let found =
-        recover(&image.segment, nonzero_end, &image.header, image.meta.durable, TailModel::Sector).ok()?;
+        recover(&image.segment, nonzero_end, &image.header, image.meta.durable, TailModel::Sector.into())
+            .ok()?;
     found.is_clean().then_some(found)
 }
 
