@@ -23,6 +23,7 @@ mod engines;
 mod export;
 mod kv;
 mod lmdb;
+mod logs;
 mod mapped;
 mod payload;
 mod report;
@@ -48,6 +49,8 @@ enum Command {
     Wal(WalArgs),
     /// Append to logs that rotate and prune all the time, compared with raft-engine and a bare direct write.
     Steady(steady::SteadyArgs),
+    /// Write, read and open many logs with JSON entries, compared with raft-engine's default configuration.
+    Logs(logs::LogsArgs),
     /// List the rows, each with its engines and its baseline.
     Rows,
     /// Load the example durable-kv and Redis with redis-benchmark.
@@ -119,6 +122,7 @@ fn main() -> ExitCode {
     let outcome = match Cli::parse().command {
         Command::Wal(args) => run::run(&args),
         Command::Steady(args) => steady::run(&args),
+        Command::Logs(args) => logs::run(&args),
         Command::Rows => {
             rows::print();
             Ok(())

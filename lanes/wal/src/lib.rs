@@ -10,6 +10,7 @@ mod faulty;
 mod history;
 mod image;
 mod layout;
+mod multilog;
 mod raft;
 mod recycling;
 mod sevendb;
@@ -37,6 +38,8 @@ pub const LANES: &[&dyn Lane] = &[
     &layout::PRUNE_REOPEN_APPEND,
     &layout::SEGMENT_COUNTS,
     &layout::SIDECAR_CORRUPTION,
+    &multilog::POWER_CUTS,
+    &multilog::THREADS,
     &raft::CONFLICT_TRUNCATION,
     &raft::HARD_STATE_ACROSS_PRUNE,
     &recycling::RECYCLING,

@@ -156,7 +156,8 @@ pub(super) const ROWS: &[Row] = &[
         is_quick: true,
         commands: &[
             ".ci/cross-check x86_64-pc-windows-msvc --workspace --all-features --exclude samestep-lane* \
-            --exclude samestep-lmdb-* --exclude samestep-outbox --exclude samestep-replica --exclude samestep-test-support \
+            --exclude samestep-lmdb-* --exclude samestep-multilog --exclude samestep-outbox --exclude samestep-replica \
+            --exclude samestep-test-support \
             --exclude samestep-integration-tests --exclude samestep-tokio-providers --exclude samestep-wal --exclude samestep-xtask",
         ],
         needs: &[WINDOWS_STD],
@@ -174,7 +175,7 @@ pub(super) const ROWS: &[Row] = &[
         is_quick: true,
         // The published crates and features with Linux-specific code. The row `macos` checks the portable code on arm64.
         commands: &[".ci/cross-check aarch64-unknown-linux-gnu -p samestep-guest -p samestep-lane-runner \
-            -p samestep-lmdb-log -p samestep-sim -p samestep-tokio-providers -p samestep-uring-rt -p samestep-wal \
+            -p samestep-lmdb-log -p samestep-multilog -p samestep-sim -p samestep-tokio-providers -p samestep-uring-rt -p samestep-wal \
             --features samestep-lane-runner/check,samestep-sim/intercept,samestep-uring-rt/cli,samestep-uring-rt/stall-symbols"],
         only_in: Some(Mode::Default),
         needs: &[ARM64_STD],

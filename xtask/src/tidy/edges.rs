@@ -160,6 +160,7 @@ const ASSEMBLED: &[(&str, &str)] = &[
     ("compose", "guest"),
     ("compose", "sim"),
     ("compose", "workloads"),
+    ("multilog", "wal"),
     ("outbox", "emission"),
     ("outbox", "wal"),
     ("replica", "emission"),

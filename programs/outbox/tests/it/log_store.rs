@@ -19,7 +19,7 @@ use crate::site::block_on;
 
 openraft::declare_raft_types!(pub(crate) Types);
 
-type Stored<T> = Result<T, StorageError<u64>>;
+pub(crate) type Stored<T> = Result<T, StorageError<u64>>;
 type Meta = SnapshotMeta<u64, BasicNode>;
 
 /// The suite needs a state machine. This one has no state beside Raft's.

@@ -13,6 +13,7 @@ mod http;
 mod identity;
 mod kills;
 mod log_store;
+mod multilog_store;
 mod power;
 mod procedures;
 mod reach;
