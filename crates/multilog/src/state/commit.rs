@@ -13,7 +13,7 @@ use crate::location::POSITIONS_MAX;
 impl State {
     /// Ready with `true` once a group can be taken, and with `false` if the writer must end.
     pub(crate) fn poll_work(&mut self, cx: &Context<'_>) -> Poll<bool> {
-        if self.is_stopped || self.has_work() {
+        if self.is_stopped || self.was_writer_called && self.has_work() {
             return Poll::Ready(!self.is_stopped);
         }
         self.idle_writer = Some(cx.waker().clone());
@@ -22,6 +22,7 @@ impl State {
 
     pub(crate) fn wake_writer(&mut self) {
         if self.has_work() {
+            self.was_writer_called = true;
             self.woken.extend(self.idle_writer.take());
         }
     }

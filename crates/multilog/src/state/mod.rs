@@ -71,6 +71,8 @@ pub(crate) struct State {
     reclaims: Vec<Reply>,
     cleaner_exit: Reply,
     idle_writer: Option<Waker>,
+    /// Until the first call for it, a writer that starts late leaves the queue alone, like an idle one.
+    was_writer_called: bool,
     idle_cleaner: Option<Waker>,
     /// The wakers to call once the state is unlocked.
     pub(crate) woken: Vec<Waker>,
@@ -98,6 +100,7 @@ impl State {
             reclaims: Vec::new(),
             cleaner_exit,
             idle_writer: None,
+            was_writer_called: false,
             idle_cleaner: None,
             woken: Vec::new(),
         }

@@ -13,8 +13,8 @@ pub use raft_rs::LocalLog;
 /// One log of a [`MultiLog`], for a Raft store. Nothing else may change the log while the store exists.
 ///
 /// `RaftRsStore::<Log>` has the methods of the store on a `Wal`. Its changes wait in the queue of the `MultiLog`, so the
-/// first `sync` of any store makes the changes of all stores durable. After an error, the store writes nothing more: open
-/// a new one.
+/// changes of all stores share the next sync. Each store must still call `sync`. After an error, the store writes nothing
+/// more: open a new one.
 #[derive(Debug)]
 pub struct Log {
     logs: MultiLog,
