@@ -236,7 +236,7 @@ impl<M: Machine, P: Providers> Replica<M, P> {
 
     /// Shuts the node down gracefully for all handles, and closes its log. First, the commands in flight
     /// receive their replies, and a leader transfers its leadership. The call waits for these steps for at
-    /// most two election timeouts and four syncs.
+    /// most two election timeouts and four syncs. If the node's snapshot file has vanished, the call also writes a new one.
     #[doc = example!("node.close().await?; // on SIGTERM")]
     /// # Errors
     ///

@@ -126,6 +126,10 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
         is_needed
     }
 
+    pub(crate) fn is_snapshot_pending(&self) -> bool {
+        self.snapshots.is_unreadable || self.snapshots.is_saving
+    }
+
     /// Asks for the state after the current entry.
     pub(crate) fn backup(&mut self) -> oneshot::Receiver<Image> {
         let (sender, image) = oneshot::channel();

@@ -47,6 +47,7 @@ pub(crate) struct Status {
     /// The hashes of release 0.3.0, which only nodes of that release compare.
     digests: Vec<(u64, u64, Option<u64>)>,
     /// The voters, if the receiver is recovering. It needs their responses, and its directory may be too old to know them.
+    /// Also the sender, if it has moved: its hello may be older than that entry.
     pub(crate) members: Vec<MemberRecord>,
     pub(super) is_recovering: bool,
     pub(super) is_disk_stalled: bool,
@@ -239,7 +240,10 @@ impl<M: Machine, S: StorageProvider> Core<M, S> {
     fn status_for(&self, id: u64) -> Status {
         let heard = self.status(id).filter(|_| self.peers.is_heard(id, self.ticks));
         let needs_members = heard.is_some_and(|status| status.is_recovering);
-        let members = self.state.members.current.values().filter(|member| needs_members && member.is_voter);
+        let has_moved = self.state.metadata.extension.former_addresses.contains_key(&self.options.id);
+        let members = self.state.members.current.values();
+        let members =
+            members.filter(|it| (needs_members && it.is_voter) || (has_moved && it.id == self.options.id));
         Status {
             incarnation: self.incarnation,
             echo: heard.map_or(0, |status| status.incarnation),

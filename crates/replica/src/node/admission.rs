@@ -65,7 +65,8 @@ impl<M: Machine, P: Providers> Node<M, P> {
             Some(Admission::Duplicate) => Response::Duplicate,
             Some(Admission::Superseded) => Response::Superseded,
             None => {
-                let does = "rejects a peer that knows a later copy of this node's directory: stop one of the two copies";
+                let does = "rejects a peer that knows a later copy of this node's directory: if this member has moved, \
+                     stop this node and delete its directory; if the copies are unwanted, stop them";
                 self.warn("a directory has a later copy", "later copy", does);
                 Response::Refused(format!("the address belongs to an old copy of the directory of node {id}"))
             }

@@ -58,6 +58,9 @@ impl<M: Machine, P: Providers> Node<M, P> {
         if !self.stopped.is_cancelled() {
             let ticks = self.update(Core::begin_close);
             self.poll_for(ticks, Core::may_close).await;
+            if !self.core.borrow().is_disk_stalled() {
+                self.check_snapshot().await;
+            }
         }
         let (earlier, promises) = (self.notices.error(), self.core.borrow().promises());
         self.stop(Error::Closed);

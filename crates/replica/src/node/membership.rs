@@ -80,10 +80,7 @@ impl<M: Machine, P: Providers> Node<M, P> {
         let refused = CallError::Refused { leader: Some(leader.to_owned()) };
         let cluster = self.identity.get().cluster.ok_or(refused.clone())?;
         // The request is the second frame, so that a failure before it is known to have had no effect.
-        let Ok((mut channel, Response::Accepted)) = self.call(leader, &Request::Change { cluster }).await
-        else {
-            return Err(refused);
-        };
+        let mut channel = self.connect_for_change(leader, cluster).await.ok_or(refused)?;
         channel.sender.send_value(&(id, address)).await.map_err(|_| CallError::Unknown)?;
         match channel.reader.next_value(self.world.time(), SILENCE_MAX).await {
             Ok(Response::Accepted) => {
@@ -96,6 +93,19 @@ impl<M: Machine, P: Providers> Node<M, P> {
             Ok(Response::Busy) => Err(CallError::Busy),
             _ => Err(CallError::Unknown),
         }
+    }
+
+    /// The leader may not be at its `stored` address, for example because this call is about to change that.
+    async fn connect_for_change(&self, stored: &str, cluster: u128) -> Option<Channel<P>> {
+        let id =
+            self.core.borrow().state.members.current.values().find(|it| it.address == stored).map(|it| it.id);
+        for address in id.map_or_else(|| vec![stored.to_owned()], |id| self.addresses(id)) {
+            if let Ok((channel, Response::Accepted)) = self.call(&address, &Request::Change { cluster }).await
+            {
+                return Some(channel);
+            }
+        }
+        None
     }
 
     async fn change_as_leader(&self, id: u64, address: Option<&str>) -> Result<(), CallError> {

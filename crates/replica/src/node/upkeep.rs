@@ -70,14 +70,20 @@ impl<M: Machine, P: Providers> Node<M, P> {
         }
     }
 
-    /// Replaces a snapshot file that has vanished, because the node could not restart without it.
     pub(super) async fn watch_snapshot(self: Rc<Self>) -> Result<(), Error> {
         loop {
             self.sleep_timeouts(10).await;
-            let index = self.core.borrow().snapshot_index();
-            if index > 0 && self.directory.is_snapshot_missing(index).await {
-                self.replace_snapshot(index, "the file is missing");
-            }
+            self.check_snapshot().await;
+        }
+    }
+
+    /// Replaces a snapshot file that has vanished, because the node could not restart without it. Returns once the new
+    /// file is durable.
+    pub(super) async fn check_snapshot(&self) {
+        let index = self.core.borrow().snapshot_index();
+        if index > 0 && self.directory.is_snapshot_missing(index).await {
+            self.replace_snapshot(index, "the file is missing");
+            self.poll_for(u64::MAX, |core| !core.is_snapshot_pending()).await;
         }
     }
 

@@ -95,6 +95,28 @@ fn two_members_exchange_their_addresses_and_their_old_options_do_not_return() {
 }
 
 #[test]
+fn a_cluster_that_has_moved_back_serves_and_any_node_can_store_its_addresses() {
+    run(3, identity, async |cluster| {
+        for offset in [10, 0] {
+            cluster.nodes.clear();
+            cluster.sleep(1).await;
+            let founders = [1, 2, 3].map(|id| (id, address(id + offset)));
+            for (id, listen) in founders.clone() {
+                let options = Options::new(id, listen, SECRET).founders(founders.clone());
+                cluster.nodes.insert(id, cluster.open(options.dir(format!("node-{id}"))).await.unwrap());
+            }
+            cluster.sleep(5000).await;
+            assert_eq!(cluster.nodes[&1].metrics().members[0].address, address(11));
+        }
+        let follower = &cluster.nodes[&cluster.follower().await];
+        for id in 1..=3 {
+            follower.add_member(id, &address(id)).await.unwrap();
+        }
+        assert!(follower.metrics().members.iter().all(|member| member.address == address(member.id)));
+    });
+}
+
+#[test]
 fn a_new_cluster_begins_with_a_backup_or_with_a_survivor() {
     for (source, expected) in [("backup", &b"a!"[..]), ("erased-2", b"ab!")] {
         run(3, identity, async |cluster| {

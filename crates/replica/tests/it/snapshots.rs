@@ -80,14 +80,20 @@ fn a_leader_replaces_a_missing_or_corrupt_snapshot_from_memory() {
 
 #[test]
 fn a_node_whose_snapshot_has_vanished_can_restart() {
-    run(1, short_log, async |cluster| {
-        cluster.propose("a").await;
-        cluster.world.storage().remove(format!("node-1/snapshot-{:020}", 1).as_ref()).await.unwrap();
-        cluster.sleep(6000).await;
-        cluster.kill(1).await;
-        cluster.start(1).await;
-        assert_eq!(cluster.len(1).await, 1);
-    });
+    for is_closed in [false, true] {
+        run(1, short_log, async |cluster| {
+            cluster.propose("a").await;
+            cluster.world.storage().remove(format!("node-1/snapshot-{:020}", 1).as_ref()).await.unwrap();
+            if is_closed {
+                cluster.nodes.remove(&1).unwrap().close().await.unwrap();
+            } else {
+                cluster.sleep(6000).await;
+                cluster.kill(1).await;
+            }
+            cluster.start(1).await;
+            assert_eq!(cluster.len(1).await, 1);
+        });
+    }
 }
 
 #[test]

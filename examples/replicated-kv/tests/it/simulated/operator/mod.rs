@@ -239,11 +239,25 @@ impl Operator {
     /// Repeats a call until its reply is no error. Without a `host`, each attempt calls any member.
     async fn insist(&mut self, host: Option<usize>, words: &[&str]) -> String {
         loop {
-            match self.call(host.unwrap_or_else(|| self.members[self.pick(3)].host), words).await {
+            let host = host.unwrap_or_else(|| self.members[self.pick(3)].host);
+            match self.call(host, words).await {
                 Some(reply) if !reply.starts_with('-') => return reply,
-                _ => self.pause().await,
+                Some(_) => self.assist_recovery(host).await,
+                None => {}
             }
+            self.pause().await;
             self.tend().await;
+        }
+    }
+
+    /// A copy that restarts before it has stored the end of its recovery needs both other members again.
+    async fn assist_recovery(&self, host: usize) {
+        let Some(id) = self.hosts[host].borrow().service.as_ref().map(|service| service.id) else { return };
+        let status = self.call(host, &["STATUS"]).await.unwrap_or_default();
+        let recovering = status.split_once("in_doubt=[").and_then(|(_, rest)| rest.split_once(']'));
+        if recovering.is_some_and(|(ids, _)| ids.contains(&id.to_string())) {
+            let stopped = self.members.iter().filter(|it| self.hosts[it.host].borrow().service.is_none());
+            stopped.for_each(|placement| self.start(placement));
         }
     }
 

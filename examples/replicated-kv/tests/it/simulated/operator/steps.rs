@@ -117,10 +117,6 @@ impl Operator {
 
     /// Moves a member to another port while one is absent. Both keep their old options, and must then form a quorum.
     async fn change_port(&mut self, [moved, absent, other]: [usize; 3]) {
-        // A member that is still recovering would need the absent one.
-        if self.may_be_superseded {
-            return;
-        }
         for member in [absent, moved, other] {
             self.stop_member(member).await;
         }
