@@ -37,7 +37,7 @@ const EXEMPT: &[&str] = &[
     "crates/guest",
     "crates/lane-runner",
     "crates/lmdb-replay/src/bin",
-    "crates/provider-traits",
+    "crates/provider-traits/src/contract",
     "crates/sim",
     "crates/test-support",
     "crates/uring-rt/src/bin",
