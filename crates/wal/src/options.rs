@@ -64,7 +64,7 @@ pub struct Options {
     /// Which invalid bytes at the end of the log count as a torn write, so that opening drops them. Default:
     /// [`TailModel::Sector`].
     pub tail: TailModel,
-    /// Whether opening accepts an entry of the newest segment whose payload is corrupt, if the entry is proven durable.
+    /// Whether opening accepts an entry of the newest segment whose payload is corrupt, and not merely torn.
     /// Reads of that entry then fail, as in older segments. Default: `false`, so opening fails. With `true`, a program
     /// that does not read the entry does not notice the corruption.
     pub keeps_corrupt_entries: bool,
@@ -222,7 +222,7 @@ impl Options {
         self
     }
 
-    /// Sets [`keeps_corrupt_entries`](Self#structfield.keeps_corrupt_entries), whether opening accepts a durable entry
+    /// Sets [`keeps_corrupt_entries`](Self#structfield.keeps_corrupt_entries), whether opening accepts an entry
     /// with a corrupt payload. Default: `false`.
     #[must_use]
     pub fn keeps_corrupt_entries(mut self, keeps_corrupt_entries: bool) -> Self {

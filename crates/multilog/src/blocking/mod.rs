@@ -43,7 +43,8 @@ struct Owner {
 }
 
 impl MultiLog {
-    /// Opens the logs in `dir`, like [`Wal::open`]. A new directory contains no logs.
+    /// Opens the logs in `dir`, like [`Wal::open`]. If `options` has a `new_log_id`, creates a
+    /// missing directory, without any logs.
     ///
     /// Of `options`, the call ignores `commit`, `first_index` and `keeps_corrupt_entries`. `record_bytes_max` counts as at
     /// most 256 MiB, and `batch_bytes_max` as at most 512 MiB. In a batch, each change counts 64 bytes besides its payload.

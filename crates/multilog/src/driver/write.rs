@@ -91,16 +91,42 @@ impl<B: Backend> Driver<B> {
 
     async fn append(&self, group: &Group) -> Result<(), Error> {
         if let Some(bytes) = group.reserve_wanted {
-            self.grow_reserve(bytes).await?;
+            if let Err(error) = self.grow_reserve(bytes).await {
+                if error.is_no_space() {
+                    self.refill_reserve(group.reserve_needed).await;
+                }
+                return Err(error);
+            }
+        } else if group.refills_reserve {
+            self.refill_reserve(group.reserve_needed).await;
         }
         let records = group.records();
-        match self.backend.append(&records).await {
-            Err(error) if error.is_no_space() && group.may_use_reserve() => {
-                self.update(|state| state.handle_reserve(0));
-                self.backend.truncate_reserve(0).await.or(Err(error))?;
-                self.backend.append(&records).await
+        // Another program may take the space that the write leaves, so the reserve is released in growing parts.
+        let mut part_bytes = RESERVE_PART_BYTES;
+        loop {
+            match self.backend.append(&records).await {
+                Err(error) if error.is_no_space() && group.may_use_reserve() => {
+                    let held @ 1.. = self.backend.reserve_bytes().await else { return Err(error) };
+                    let rest = held.saturating_sub(part_bytes);
+                    self.update(|state| state.handle_reserve(rest));
+                    self.backend.truncate_reserve(rest).await.or(Err(error))?;
+                    part_bytes = part_bytes.saturating_mul(2);
+                }
+                result => return result,
             }
-            result => result,
+        }
+    }
+
+    /// Grows the reserve towards `bytes`, as far as the disk allows.
+    async fn refill_reserve(&self, bytes: u64) {
+        let mut held = self.backend.reserve_bytes().await;
+        let mut part_bytes = bytes.saturating_sub(held);
+        while held < bytes && part_bytes >= RESERVE_PART_BYTES {
+            let next = bytes.min(held + part_bytes);
+            if self.grow_reserve(next).await.is_ok() {
+                held = next;
+            }
+            part_bytes /= 2;
         }
     }
 
@@ -132,3 +158,6 @@ impl<B: Backend> Drop for InFlight<'_, B> {
         }
     }
 }
+
+/// The smallest amount by which the reserve is released or refilled.
+const RESERVE_PART_BYTES: u64 = 16 << 10;

@@ -59,6 +59,10 @@ impl State {
             if has_updates && !group.may_use_reserve() {
                 group.reserve_wanted = self.reserve_wanted(bytes);
             }
+            group.reserve_needed =
+                self.limits.reserve_bytes(self.zones.live_bytes(), self.zones.largest_bytes());
+            group.refills_reserve =
+                std::mem::take(&mut self.has_pruned) && self.reserve_bytes < group.reserve_needed;
             self.is_writing = true;
             return Some(group);
         }

@@ -27,6 +27,10 @@ pub(crate) struct Group {
     pub(super) encoded_manifest: Vec<u8>,
     /// The size to which the reserve must grow before the write.
     pub(crate) reserve_wanted: Option<u64>,
+    /// The size that the reserve needs without this group.
+    pub(crate) reserve_needed: u64,
+    /// A prune may have freed space that the reserve lacks.
+    pub(crate) refills_reserve: bool,
 }
 
 #[derive(Debug)]

@@ -50,6 +50,7 @@ pub struct Usage {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(crate) struct State {
     limits: Limits,
     table: Table,
@@ -73,6 +74,8 @@ pub(crate) struct State {
     idle_writer: Option<Waker>,
     /// Until the first call for it, a writer that starts late leaves the queue alone, like an idle one.
     was_writer_called: bool,
+    /// The cleaner has pruned the write-ahead log since the last group.
+    has_pruned: bool,
     idle_cleaner: Option<Waker>,
     /// The wakers to call once the state is unlocked.
     pub(crate) woken: Vec<Waker>,
@@ -101,6 +104,7 @@ impl State {
             cleaner_exit,
             idle_writer: None,
             was_writer_called: false,
+            has_pruned: false,
             idle_cleaner: None,
             woken: Vec::new(),
         }
@@ -229,6 +233,7 @@ impl State {
         match chore {
             Chore::Prune(start) if result.is_ok() => {
                 self.zones.prune(*start);
+                self.has_pruned = true;
                 self.cleaning.handle_prune(&self.zones);
             }
             Chore::Rewrite(zone)

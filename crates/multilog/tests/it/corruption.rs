@@ -40,9 +40,13 @@ fn segments(dir: &Path) -> Vec<PathBuf> {
 }
 
 fn copy_with_flip(dir: &Path, segment: &Path, offset: usize) -> TempDir {
+    copy_with_mask(dir, segment, offset, 0x11)
+}
+
+fn copy_with_mask(dir: &Path, segment: &Path, offset: usize, mask: u8) -> TempDir {
     let (copy, mut bytes) = (scratch(), fs::read(segment).unwrap());
     copy_files(dir, copy.path());
-    bytes[offset] ^= 0x11;
+    bytes[offset] ^= mask;
     fs::write(copy.path().join(segment.file_name().unwrap()), bytes).unwrap();
     copy
 }
@@ -100,6 +104,44 @@ fn a_corrupt_entry_fails_alone_before_and_after_its_rewrite() {
         }
         assert_eq!(late_flips > 0, !is_closed);
     }
+}
+
+/// Nothing after the last write proves that it was durable, so recovery copies its records.
+#[test]
+fn a_flipped_bit_in_the_last_write_before_a_kill_affects_only_its_entry() {
+    let mut found_corrupt = 0;
+    for steps in [1, 9, 30, 45] {
+        let (dir, killed, mut model) = (scratch(), scratch(), Model::default());
+        let (logs, _) = MultiLog::open(dir.path(), small()).unwrap();
+        for _ in 0..steps {
+            logs.write(model.step()).unwrap();
+            logs.reclaim().unwrap();
+        }
+        let last = [(7, 30), (8, 700), (9, 1500)].map(|(id, len)| (id, Item { tag: 1000 + id, len }));
+        let ops = last.map(|(id, item)| [(id, Op::Create(1)), (id, Op::Append(item, None))]).concat();
+        logs.write(batch(&ops)).unwrap();
+        model.apply(&ops).unwrap();
+        logs.reclaim().unwrap();
+        copy_files(dir.path(), killed.path());
+        let segment = segments(killed.path()).pop().unwrap();
+        let bytes = fs::read(&segment).unwrap();
+        for (id, item) in last {
+            let payload = bytes.windows(item.len).position(|it| it == item.payload()).unwrap();
+            for offset in [0, item.len / 2, item.len - 1] {
+                let (copy, again) = (copy_with_mask(killed.path(), &segment, payload + offset, 4), scratch());
+                let (logs, _) = MultiLog::open(copy.path(), small()).unwrap();
+                // In a recycled segment, the write-ahead log may correct the bit.
+                let corrupt = corrupt_entries(&logs, &model);
+                assert!(corrupt.is_empty() || corrupt == [(id, 1)], "{corrupt:?}");
+                found_corrupt += corrupt.len();
+                logs.reclaim().unwrap();
+                copy_files(copy.path(), again.path());
+                let (logs, _) = MultiLog::open(again.path(), small()).unwrap();
+                assert_eq!(corrupt_entries(&logs, &model), corrupt);
+            }
+        }
+    }
+    assert!(found_corrupt >= 9);
 }
 
 #[test]

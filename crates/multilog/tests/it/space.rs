@@ -2,7 +2,7 @@
 
 use samestep_memory_providers::MemoryWorld;
 use samestep_multilog::{Error, Options};
-use samestep_provider_traits::{RandomProvider, SeededRandom};
+use samestep_provider_traits::{Providers, RandomProvider, SeededRandom, StorageProvider};
 use samestep_test_support::size;
 
 use crate::model::{Item, Model, Op, batch, small};
@@ -37,6 +37,12 @@ impl Store {
     fn append(&mut self, id: u64, len: u64) -> (u64, Op) {
         self.last_tag += 1;
         (id, Op::Append(Item { tag: self.last_tag, len: usize::try_from(len).unwrap() }, None))
+    }
+
+    /// Acts like another program that fills the disk.
+    fn take_free_space(&self) {
+        let space = self.world.block_on(async |world| world.storage().space().await).unwrap();
+        self.world.disk().set_capacity(space.total - space.available);
     }
 
     fn reopen(&mut self) {
@@ -111,7 +117,7 @@ fn a_prune_or_a_removal_frees_a_full_disk() {
                     && store.write(&ops).is_ok()
                 {}
             }
-            store.world.disk().set_capacity(store.logs.usage().disk_bytes);
+            store.take_free_space();
             assert!(store.logs.usage().live_bytes > capacity / 2, "{:?}", store.logs.usage());
             if reopens {
                 store.reopen();
@@ -121,6 +127,38 @@ fn a_prune_or_a_removal_frees_a_full_disk() {
             store.write(&ops).unwrap();
             store.reopen();
         }
+    }
+}
+
+#[test]
+fn another_file_that_takes_all_free_space_between_calls_leaves_the_reserve_usable() {
+    for (capacity, reopens) in [(8 << 20, false), (8 << 20, true), (21 << 20, true)] {
+        let mut store = Store::new(defaults(), capacity, 50);
+        while let ops = (0..50).map(|id| store.append(id, 3000)).collect::<Vec<_>>()
+            && store.write(&ops).is_ok()
+        {}
+        let prune = |store: &mut Store, id, count: u64| {
+            store.take_free_space();
+            let through = store.model.0[&id].first + count - 1;
+            store.write(&[(id, Op::Prune(through))]).unwrap();
+        };
+        for id in 0..10 {
+            prune(&mut store, id, 20);
+            let ops: Vec<_> = (0..30).map(|_| store.append(49, 2000)).collect();
+            assert!(store.write(&ops).err().is_none_or(|error| error.is_no_space()));
+            store.take_free_space();
+            if reopens {
+                store.reopen();
+            }
+        }
+        for round in 0..600 {
+            prune(&mut store, round % 49, 1);
+        }
+        store.take_free_space();
+        store.write(&(0..49).map(|id| (id, Op::Remove)).collect::<Vec<_>>()).unwrap();
+        let ops = [store.append(49, 2000)];
+        store.write(&ops).unwrap();
+        store.reopen();
     }
 }
 

@@ -21,7 +21,7 @@ pub(crate) struct Relocated {
 }
 
 impl Relocated {
-    /// The `entries` of `file`, all of them verified.
+    /// The `entries` of `file`, whose headers are verified.
     pub(crate) fn new(file: Bytes, entries: SegmentIndex) -> Self {
         let next = entries.first_index();
         Self { file, entries, next }
