@@ -72,8 +72,8 @@ impl Cluster {
             let sync = conditions.sync..conditions.sync + Duration::from_micros(1);
             world.configure_storage(host, &StorageConfiguration::default().sync_latency(sync));
             let providers = Busy { inner: world.providers(host), until: Rc::default() };
-            let options =
-                Options::new(id, "0.0.0.0:7000", "the secret of this test, with 32 bytes").founders(founders.clone());
+            let options = Options::new(id, "0.0.0.0:7000", "the secret of this test, with 32 bytes")
+                .founders(founders.clone());
             let mut opened = world.spawn(Some(host), "open", Replica::open(providers, options));
             nodes.push((host, world.block_on(&mut opened).unwrap().unwrap().unwrap()));
         }
